@@ -5,6 +5,7 @@ mod addresses;
 pub(crate) mod archive_visibility;
 mod cache_warming;
 mod feed;
+mod incoming;
 mod instance;
 mod link;
 pub(crate) mod manifests;

@@ -56,7 +56,7 @@ const LIST_SESSIONS_SQL: &str = "
         wait_event_type || ':' || wait_event AS wait, extract(epoch FROM now() - xact_start) AS transaction_s,
         CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS blockers, session_bytes
     FROM pg_stat_activity LEFT JOIN redoubt_session_memory() USING (pid)
-    WHERE pid <> pg_backend_pid() ORDER BY xact_start, pid";
+    WHERE pid <> pg_backend_pid() AND usesysid IS NOT NULL ORDER BY xact_start, pid";
 
 /// The query that cancels a statement. It matches on `query_start` because the session may have started another
 /// statement while the user was confirming.

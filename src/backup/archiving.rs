@@ -35,9 +35,6 @@ pub(crate) const ENGINE_CLOCK_ZERO: Time = Time(946_684_800_000_000);
 pub(crate) const UNARCHIVED_LOG_MARKER_FILE: &str = "archive_behind";
 /// The delay after which a paused cluster whose archive is behind starts a writer to retry archiving.
 const ARCHIVING_RESUME_DELAY: Duration = Duration::from_secs(15);
-/// Limits how much unarchived log the storage nodes must retain: at most their log size divided by this number. The
-/// divisor is large because six nodes may share one log, and small commits leave its blocks half empty.
-const MAX_UNARCHIVED_LOG_DIVISOR: usize = 32;
 /// The socket on which commands reach the archiver, whichever process is the writer.
 pub(crate) const ARCHIVER_SOCKET: &str = "archiver";
 /// How often a session that is waiting for the archiver checks for cancellation.
@@ -171,17 +168,13 @@ pub(crate) fn needs_writer_for_archiving(directory: &Path) -> bool {
 /// engine raises the read floor, the LSN below which the nodes may discard log.
 pub(crate) fn pin_unarchived_log(volume: &Volume, settings: &Settings) -> Result<()> {
     if settings.text(Parameter::ArchiveMode) != "off" {
-        *UNARCHIVED_LOG_PIN.lock().expect("nothing panics under it") = Some(new_log_pin(volume, settings)?);
+        *UNARCHIVED_LOG_PIN.lock().expect("nothing panics under it") = Some(new_log_pin(volume)?);
     }
     Ok(())
 }
 
-fn new_log_pin(volume: &Volume, settings: &Settings) -> Result<ArchiverReadFloorPin> {
-    let bytes = |parameter| settings.int(parameter) as usize * 1024;
-    // The pinned amount is measured in the archiver's buffers, which never fill completely.
-    let limit_bytes = (bytes(Parameter::ArchiveBuffers) / 8 * 7)
-        .min(bytes(Parameter::LogSize) / MAX_UNARCHIVED_LOG_DIVISOR);
-    ArchiverReadFloorPin::start(volume, limit_bytes, bytes(Parameter::LogSize)).map_err(Error::ThreadSpawn)
+fn new_log_pin(volume: &Volume) -> Result<ArchiverReadFloorPin> {
+    ArchiverReadFloorPin::start(volume).map_err(Error::ThreadSpawn)
 }
 
 /// Starts archiving if the settings enable it. The writer calls this once its volume contains a database.
@@ -330,7 +323,7 @@ fn spawn_archiver(
     let buffer_bytes = settings().int(Parameter::ArchiveBuffers) as usize * 1024;
     let pinned = UNARCHIVED_LOG_PIN.lock().expect("nothing panics under it").clone();
     let (pin, cluster_identity) = (
-        pinned.map_or_else(|| new_log_pin(volume, &settings()), Ok)?,
+        pinned.map_or_else(|| new_log_pin(volume), Ok)?,
         location::cluster_identity(volume, directory, &location)?,
     );
     let server = WriterArchiverHost {

@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::instance::caches::{self, WriterCacheInfoSource};
 use redoubt_client::{FollowerBackpressure, LogFollower, Volume};
 use redoubt_page::Lsn;
-use redoubt_protocol::{ReaderRegistry, RetentionHorizons};
+use redoubt_protocol::{EvictionCause, ReaderRegistry, RetentionHorizons};
 use redoubt_session::cluster::{Cluster as _, WaitCondition, WalSenderState, now_us};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_txn::{TxnManager, Xid};
@@ -32,8 +32,8 @@ const MAX_FRAME_INTERVAL: Duration = Duration::from_millis(100);
 /// How many bytes of recent log records the writer keeps in memory for sending to readers. Older records are read from
 /// the storage nodes.
 const BUFFERED_LOG_BYTES: usize = 64 << 20;
-/// The maximum lag of a reader, in bytes of log. There is a limit because the writer keeps a lagging reader's log in
-/// memory. The lag is also limited to an eighth of the storage nodes' log size.
+/// The most bytes of records that may wait in memory for a reader. With a small log, the limit is an eighth of
+/// `redoubt.log_size`, because such a machine has little memory too.
 const MAX_LAG_BYTES: u64 = 256 << 20;
 
 /// An event for the thread that streams the log to readers. Each reader is identified by its run ID, a random ID of its
@@ -264,6 +264,8 @@ impl LogStreamer {
                 reader,
                 ReaderToWriterMessage::Report {
                     applied,
+                    received,
+                    receive_lag_us,
                     read_point,
                     snapshot,
                     xmin,
@@ -271,21 +273,7 @@ impl LogStreamer {
                     wants_changes,
                 },
             ) => {
-                if wants_pages {
-                    let pool = self.txns.space().pool().clone();
-                    self.respond_in_background(reader, move || {
-                        stream::encode(
-                            &WriterToReaderMessage::Pages,
-                            caches::cached_page_list(&pool).as_bytes(),
-                        )
-                    });
-                }
-                if let Some(after) = wants_changes {
-                    let volume = self.log.volume.clone();
-                    self.respond_in_background(reader, move || {
-                        cache_warming::changed_pages_message(&volume, Lsn::new(after))
-                    });
-                }
+                self.send_cache_lists(reader, wants_pages, wants_changes);
                 let horizons = RetentionHorizons {
                     oldest_read_point: Lsn::new(read_point),
                     snapshot_lsn: Lsn::new(snapshot),
@@ -293,7 +281,14 @@ impl LogStreamer {
                 };
                 self.reader_registry.on_report(reader, horizons, self.state.now_ms());
                 let report = |sender: &mut WalSenderState| {
-                    (sender.applied_lsn, sender.xmin, sender.last_reply_us) = (applied, xmin, now_us())
+                    *sender = WalSenderState {
+                        started_us: sender.started_us,
+                        applied_lsn: applied,
+                        received_lsn: received.max(applied),
+                        receive_lag_us,
+                        xmin,
+                        last_reply_us: now_us(),
+                    }
                 };
                 self.state
                     .update_status(|status| status.wal_senders.get_mut(&reader).into_iter().for_each(report));
@@ -319,6 +314,22 @@ impl LogStreamer {
             LogStreamerEvent::BarrierLogged => self.reader_registry.on_barrier_logged(),
         }
         Ok(())
+    }
+
+    /// Sends a reader the lists with which it warms its caches, if it has requested them.
+    fn send_cache_lists(&self, reader: u64, wants_pages: bool, wants_changes: Option<u64>) {
+        if wants_pages {
+            let pool = self.txns.space().pool().clone();
+            self.respond_in_background(reader, move || {
+                stream::encode(&WriterToReaderMessage::Pages, caches::cached_page_list(&pool).as_bytes())
+            });
+        }
+        if let Some(after) = wants_changes {
+            let volume = self.log.volume.clone();
+            self.respond_in_background(reader, move || {
+                cache_warming::changed_pages_message(&volume, Lsn::new(after))
+            });
+        }
     }
 
     /// Builds and sends a message to a reader on a separate thread, so that log records keep streaming in the meantime.
@@ -445,14 +456,37 @@ impl LogStreamer {
         self.reader_registry.on_streamed(self.last_frame_horizons, records.len() as u64);
         self.log.follower.release_up_to(vdl);
         self.log.follower.pin_read_floor(self.reader_registry.horizons().oldest_read_point);
+        self.reader_registry.set_held_log(self.log.follower.held_log());
         let pressure = self.reader_registry.pressure(self.state.now_ms());
         self.log
             .follower
             .set_backpressure(pressure.map(FollowerBackpressure::MeasuredLag), 5 * MAX_FRAME_INTERVAL);
-        for reader in self.reader_registry.readers_to_evict(self.state.now_ms()) {
-            tracing::warn!(target: "event::restart", "disconnecting a reader that is unresponsive or too far behind");
-            self.evict_reader(reader);
-        }
+        self.evict_lagging_readers();
         Ok(())
+    }
+
+    /// Evicts the readers that are silent, or that would otherwise stop the writer's commits.
+    fn evict_lagging_readers(&mut self) {
+        for (reader, cause) in self.reader_registry.readers_to_evict(self.state.now_ms()) {
+            let reason = match cause {
+                EvictionCause::Silent => "it does not respond",
+                EvictionCause::HoldsLog => "it holds half of a storage node's log",
+                EvictionCause::HoldsMemory => "too many records wait for it in memory",
+            };
+            self.restart_reader(reader, reason);
+        }
+        // Dropping a table frees no space until every reader has applied the drop.
+        if self.log.follower.is_disk_full() {
+            let held = self.streams.keys().filter(|reader| self.state.replay_hold_of(**reader).is_some());
+            for reader in Vec::from_iter(held.copied()) {
+                self.restart_reader(reader, "it keeps the storage nodes from freeing space on a full disk");
+            }
+        }
+    }
+
+    fn restart_reader(&mut self, reader: u64, reason: &str) {
+        let hold = self.state.replay_hold_of(reader).map(|hold| format!(", because {}", hold.describe()));
+        tracing::warn!(target: "event::restart", "disconnecting a reader: {reason}{}", hold.unwrap_or_default());
+        self.evict_reader(reader);
     }
 }

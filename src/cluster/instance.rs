@@ -32,6 +32,7 @@ use redoubt_session::cluster::{Cluster as _, Role};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
 use redoubt_wire::HandedOverSessions;
+use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -95,6 +96,8 @@ pub(crate) fn run(options: &Options, services: AdminCallbacks) -> Result<()> {
         services,
     )?;
     let cluster = Cluster::read(&server_options.directory)?;
+    let address = cluster.machine.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), |machine| machine.address);
+    state.update_status(|status| status.local_member.address = Some(address));
     let nodes = NodeConnections::connect(&cluster)?
         .configure_for_server(options.is_supervised, Duration::from_millis(state.read_lease_ms()))?;
     let run = Arc::new(RunningInstance {

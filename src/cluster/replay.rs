@@ -1,6 +1,7 @@
 //! A reader's side of the replication stream. It applies records to pages, then refreshes the state derived from pages,
 //! and then advances the LSN that snapshots see.
 
+use super::incoming::IncomingStream;
 use super::state::InstanceState;
 use super::stream::{self, ReaderToWriterMessage, WriterToReaderMessage};
 use super::volume::ReaderVolume;
@@ -10,10 +11,10 @@ use redoubt_client::ReadOnlyVolume;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, PgId};
 use redoubt_session::Instance;
-use redoubt_session::cluster::{WalReceiverState, now_us};
+use redoubt_session::cluster::{ReplayHold, now_us};
 use redoubt_session::settings::Parameter;
 use redoubt_txn::{LockTag, ReplayLockGuard, TxnOutcomes};
-use std::io::{BufReader, Write};
+use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -74,11 +75,11 @@ impl StreamReplayer {
         state.send_to_writer(&ReaderToWriterMessage::Question(
             state.last_sync_request_number.load(Ordering::SeqCst),
         ));
-        let (start_lsn, mut input) = (state.vdl().get(), BufReader::with_capacity(64 << 10, &**stream));
+        let mut input = IncomingStream::new(state, stream);
         // When replay was first blocked since it last caught up. Measured locally, because the writer's clock may
         // differ from this machine's.
         let mut behind = None;
-        while let Ok((message, records)) = stream::read(&mut input) {
+        while let Ok((message, records)) = input.next_message() {
             match message {
                 WriterToReaderMessage::Begin { .. } => return Err(out_of_order_error()),
                 WriterToReaderMessage::Bridge { vdl, lineage } => {
@@ -86,20 +87,22 @@ impl StreamReplayer {
                     state.cache_warmer.set_lineage_id(lineage);
                 }
                 WriterToReaderMessage::Frame { vdl, outcomes, sent_us, horizon } => {
-                    let receiver =
-                        WalReceiverState { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
-                    state.update_status(|status| status.receiver = Some(receiver));
                     while state.wait_while_paused(BLOCKED_REPORT_INTERVAL) {
                         behind.get_or_insert_with(Instant::now);
                         // If the writer is gone, this reader may be needed as the next writer, so cancel the pause.
-                        if !self.report_to_writer() {
+                        if !self.report_hold(ReplayHold::Paused, &mut input) {
                             state.update_status(|status| status.pause_state.set_requested(false));
                         }
                     }
                     self.engine.txns().set_min_remote_snapshot_lsn(Lsn::new(horizon));
                     self.apply(&records, Lsn::new(vdl))?;
-                    let locks =
-                        self.acquire_locks(&outcomes.effects.locks, Lsn::new(vdl), &mut behind, instance);
+                    let locks = self.acquire_locks(
+                        &outcomes.effects.locks,
+                        Lsn::new(vdl),
+                        &mut behind,
+                        instance,
+                        &mut input,
+                    );
                     self.make_visible(&outcomes, Lsn::new(vdl), sent_us)?;
                     drop(locks);
                     self.report_to_writer();
@@ -113,7 +116,7 @@ impl StreamReplayer {
                     state.update_status(|_| ());
                 }
             }
-            behind.take_if(|_| input.buffer().is_empty() && rustix::io::ioctl_fionread(stream) == Ok(0));
+            behind.take_if(|_| input.is_drained());
         }
         // If the writer is still running, this shows it that the reader has gone.
         let _closed_already = stream.shutdown(std::net::Shutdown::Both);
@@ -157,12 +160,15 @@ impl StreamReplayer {
         vdl: Lsn,
         behind: &mut Option<Instant>,
         instance: &Instance,
+        input: &mut IncomingStream<'_>,
     ) -> Option<ReplayLockGuard> {
         tags.first()?;
         let behind = *behind.get_or_insert_with(Instant::now);
         let locks = self.engine.txns().lock_for_replay(tags, vdl, BLOCKED_REPORT_INTERVAL, |holders| {
             let delay_ms = instance.settings().int(Parameter::MaxStandbyStreamingDelay);
-            if !self.report_to_writer() || (0..behind.elapsed().as_millis() as i64).contains(&delay_ms) {
+            if !self.report_hold(ReplayHold::Conflict, input)
+                || (0..behind.elapsed().as_millis() as i64).contains(&delay_ms)
+            {
                 instance.terminate_conflicting_sessions(holders);
             }
         });
@@ -177,11 +183,19 @@ impl StreamReplayer {
         }
         self.state.update_status(|status| {
             self.state.visible_lsn.store(vdl.get(), Ordering::Release);
+            status.local_member.replay_hold = None;
             status.local_member.at_us = now_us();
             status.local_member.lag_us = status.local_member.at_us.abs_diff(sent_us);
             status.last_commit_us = outcomes.commit_time_us.or(status.last_commit_us);
         });
         Ok(())
+    }
+
+    /// Keeps receiving and reporting while replay is held up. Returns whether the writer is still connected.
+    fn report_hold(&self, hold: ReplayHold, input: &mut IncomingStream<'_>) -> bool {
+        self.state.update_status(|status| status.local_member.replay_hold = Some(hold));
+        input.read_ahead();
+        self.report_to_writer()
     }
 
     /// Sends the writer this reader's applied LSN, oldest snapshot and read floor (the lowest LSN at which it may still
@@ -190,8 +204,11 @@ impl StreamReplayer {
         self.engine.pool().advance_read_floor();
         self.engine.txns().advance_settled_xid_watermark();
         let (horizon, applied) = (self.engine.txns().horizon(), self.state.vdl().get());
+        let receiver = self.state.receiver();
         self.state.send_to_writer(&ReaderToWriterMessage::Report {
             applied,
+            received: receiver.map_or(applied, |receiver| receiver.received_lsn),
+            receive_lag_us: receiver.map_or(0, |receiver| receiver.received_us.abs_diff(receiver.sent_us)),
             read_point: self.volume.read_floor.load(Ordering::Acquire).min(applied),
             snapshot: horizon.lsn().get(),
             xmin: horizon.xmin().get(),

@@ -12,13 +12,14 @@ use redoubt_protocol::{LeaseRenewal, WriterTakeover, heartbeat_interval_ms, usab
 use redoubt_session::CancelSecret;
 use redoubt_session::Instance;
 use redoubt_session::cluster::{
-    Cluster, ClusterStatus, Member, ReadReplicaDirectory, Role, WaitCondition, cpu_percent, now_us,
+    Cluster, ClusterStatus, Member, ReadReplicaDirectory, ReplayHold, Role, WaitCondition, WalReceiverState,
+    cpu_percent, now_us,
 };
 use redoubt_wire::{ConnectionHost, KeepaliveSettings};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -58,6 +59,8 @@ pub(super) struct InstanceState {
     pub(super) is_stopping: AtomicBool,
     /// The LSN that new snapshots see while the instance is a reader.
     pub(super) visible_lsn: AtomicU64,
+    /// When the writer sent the frame that replay has taken last.
+    pub(super) replayed_frame_sent_us: AtomicI64,
     /// The writable volume, once the instance is the writer.
     pub(super) writer_volume: Arc<OnceLock<Volume>>,
     pub(super) server: OnceLock<(Arc<Instance>, ConnectionHost)>,
@@ -93,6 +96,7 @@ impl InstanceState {
             volume_epoch: AtomicU64::default(),
             is_stopping: AtomicBool::default(),
             visible_lsn: AtomicU64::default(),
+            replayed_frame_sent_us: AtomicI64::default(),
             writer_volume: Arc::default(),
             server: OnceLock::new(),
             writer_stream: Mutex::default(),
@@ -173,7 +177,8 @@ impl InstanceState {
 
     fn local_member_status(&self, status: &ClusterStatus) -> Member {
         let (lsn, at_us) = (self.vdl().get(), now_us());
-        let unapplied = status.receiver.as_ref().filter(|receiver| receiver.received_lsn > lsn);
+        let has_unapplied = status.receiver.is_some_and(|receiver| receiver.received_lsn > lsn);
+        let frame_age_us = at_us.abs_diff(self.replayed_frame_sent_us.load(Ordering::Acquire));
         let silence_us = at_us.abs_diff(status.local_member.at_us);
         let lag_us = if status.local_member.role == Role::Reader && silence_us > MAX_STREAM_SILENCE_US {
             silence_us
@@ -183,7 +188,7 @@ impl InstanceState {
         Member {
             lsn,
             at_us,
-            lag_us: unapplied.map_or(lag_us, |receiver| at_us.abs_diff(receiver.sent_us)),
+            lag_us: if has_unapplied { frame_age_us } else { lag_us },
             connections: self.server.get().map_or(0, |(instance, _)| instance.session_count()),
             next_job_us: self.server.get().and_then(|(instance, _)| instance.next_job_us()),
             cpu_percent: Some(cpu_percent()),
@@ -193,6 +198,9 @@ impl InstanceState {
 
     pub(super) fn set_role(&self, role: Role) {
         self.update_status(|status| {
+            if status.local_member.role == Role::Reader && role == Role::Writer {
+                status.replay_end_lsn = Some(self.visible_lsn.load(Ordering::Acquire));
+            }
             status.local_member = Member { role, lag_us: 0, at_us: now_us(), ..status.local_member }
         });
         self.send_heartbeat();
@@ -202,6 +210,16 @@ impl InstanceState {
     pub(super) fn update_status(&self, change: impl FnOnce(&mut ClusterStatus)) {
         change(&mut self.status.lock());
         self.status_changed.notify_all();
+    }
+
+    /// The state of the incoming stream, on a reader that has one.
+    pub(super) fn receiver(&self) -> Option<WalReceiverState> {
+        self.status.lock().receiver
+    }
+
+    /// What holds up the replay of the reader with this run ID, as of its last heartbeat.
+    pub(super) fn replay_hold_of(&self, reader: u64) -> Option<ReplayHold> {
+        self.status.lock().members.iter().find(|member| member.run == reader)?.replay_hold
     }
 
     pub(super) fn update_members(&self, members: Vec<Member>) {

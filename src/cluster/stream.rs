@@ -52,6 +52,12 @@ pub(super) enum ReaderToWriterMessage {
     },
     Report {
         applied: u64,
+        /// The LSN up to which the reader has received the log. Release 0.6.0 does not send it.
+        #[serde(default)]
+        received: u64,
+        /// How long the last frame took to arrive.
+        #[serde(default)]
+        receive_lag_us: u64,
         read_point: u64,
         snapshot: u64,
         xmin: u64,

@@ -10,6 +10,7 @@ mod distributed_queries;
 mod extensions;
 mod failover;
 mod health;
+mod held_readers;
 mod histories;
 mod import;
 mod index_maintenance;

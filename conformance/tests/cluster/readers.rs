@@ -29,6 +29,8 @@ fn a_reader_is_a_hot_standby() {
         cluster.connect_writer().with_setup_sql("CREATE TABLE t (id serial); INSERT INTO t DEFAULT VALUES");
     let mut reader = cluster.connect_reader();
     let read_write = "0A000 cannot set transaction read-write mode during recovery";
+    let serializable = "0A000 cannot use serializable mode in a hot standby";
+    let in_recovery = "55000 recovery is in progress";
     for (sql, expect) in [
         (INSTANCE_AND_ROLE_QUERY, "instance-2|t"),
         (
@@ -49,7 +51,20 @@ fn a_reader_is_a_hot_standby() {
         ("ROLLBACK; BEGIN; LOCK t IN ACCESS SHARE MODE; COMMIT; SELECT pg_try_advisory_lock(1)", "t"),
         ("SET transaction_read_only = off", read_write),
         ("BEGIN READ WRITE", read_write),
-        ("ROLLBACK; SELECT pg_current_wal_lsn()", "55000 recovery is in progress"),
+        ("SELECT 'no block is open'", "no block is open"),
+        ("BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY, DEFERRABLE", serializable),
+        ("BEGIN; SET TRANSACTION ISOLATION LEVEL SERIALIZABLE", serializable),
+        ("ROLLBACK; SET transaction_isolation = serializable", serializable),
+        ("SELECT pg_current_wal_lsn()", in_recovery),
+        ("SELECT pg_switch_wal()", in_recovery),
+        ("SELECT pg_create_restore_point('p')", in_recovery),
+        ("SELECT pg_walfile_name('0/1')", in_recovery),
+        ("SELECT pg_walfile_name_offset('0/1')", in_recovery),
+        (
+            "SELECT backend_type FROM pg_stat_activity WHERE usesysid IS NULL ORDER BY 1",
+            "startup\nwalreceiver",
+        ),
+        ("SELECT backend_type FROM pg_stat_activity JOIN pg_stat_wal_receiver USING (pid)", "walreceiver"),
         ("SELECT status, sender_host FROM pg_stat_wal_receiver", "streaming|instance-1"),
         ("SELECT pg_last_xact_replay_timestamp() > now() - interval '1 hour'", "t"),
         ("WAIT FOR LSN 'F/0' TIMEOUT 10", "57014 timed out while waiting for LSN F/0"),
@@ -59,8 +74,9 @@ fn a_reader_is_a_hot_standby() {
         reader.assert_result(sql, expect);
     }
     writer.assert_result(
-        "SELECT application_name, replay_lsn <= sent_lsn FROM pg_stat_replication",
-        "instance-2|t",
+        "SELECT r.application_name, replay_lsn <= sent_lsn, r.client_addr, backend_type
+         FROM pg_stat_replication r JOIN pg_stat_activity USING (pid)",
+        "instance-2|t|127.0.0.1|walsender",
     );
     writer.assert_result(
         "SELECT server_id FROM aurora_replica_status() WHERE session_id = 'MASTER_SESSION_ID'",
@@ -77,6 +93,20 @@ fn a_reader_is_a_hot_standby() {
         writer.run("BEGIN; SET LOCAL synchronous_commit = remote_apply; UPDATE t SET id = -1; COMMIT");
         reader.assert_result("TABLE t", "-1");
     }
+}
+
+#[test]
+fn the_positions_of_replay_stay_readable_after_a_promotion() {
+    let cluster = Cluster::start(1, &[]);
+    let positions = "SELECT pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn()";
+    cluster.connect_writer().assert_result(positions, "|");
+    let mut reader = cluster.connect_reader();
+    let replayed = reader.run("SELECT pg_last_wal_replay_lsn()");
+    reader.assert_result("SELECT pg_promote()", "t");
+    let at_promotion = reader.run(positions);
+    reader.run("CREATE TABLE t AS SELECT 1");
+    reader.assert_result(positions, &at_promotion);
+    reader.assert_result(&format!("SELECT least(a, b) >= '{replayed}' FROM ({positions}) p (a, b)"), "t");
 }
 
 /// Checks that a reader sees the writer's changes. The test uses more data than fits in the cache, several protection

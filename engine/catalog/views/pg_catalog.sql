@@ -317,12 +317,10 @@ FROM pg_stat_get_activity(CAST(NULL AS integer)) s
      LEFT JOIN pg_database d ON d.oid = s.datid LEFT JOIN pg_authid u ON u.oid = s.usesysid;
 
 CREATE VIEW pg_stat_replication AS
-SELECT w.pid, a.usesysid, u.rolname, COALESCE(a.application_name, r.server_id), a.client_addr, a.client_hostname,
-       COALESCE(a.client_port, -1), COALESCE(a.backend_start, r.stream_start),
-       r.feedback_xmin, w.state, w.sent_lsn, w.write_lsn, w.flush_lsn, w.replay_lsn, w.write_lag,
-       w.flush_lag, w.replay_lag, w.sync_priority, w.sync_state, w.reply_time
-FROM pg_stat_get_wal_senders() w LEFT JOIN aurora_replica_status() r ON r.pid = w.pid
-     LEFT JOIN pg_stat_get_activity(CAST(NULL AS integer)) a ON a.pid = w.pid AND (r.pid IS NULL OR a.backend_type = 'walsender')
+SELECT w.pid, a.usesysid, u.rolname, a.application_name, a.client_addr, a.client_hostname,
+       COALESCE(a.client_port, -1), a.backend_start, a.backend_xmin, w.state, w.sent_lsn, w.write_lsn, w.flush_lsn,
+       w.replay_lsn, w.write_lag, w.flush_lag, w.replay_lag, w.sync_priority, w.sync_state, w.reply_time
+FROM pg_stat_get_wal_senders() w LEFT JOIN pg_stat_get_activity(CAST(NULL AS integer)) a ON a.pid = w.pid
      LEFT JOIN pg_authid u ON u.oid = a.usesysid;
 
 CREATE VIEW pg_stat_slru AS

@@ -10,8 +10,10 @@ use redoubt_page::Lsn;
 use redoubt_sql::tree::{LockMode, UtilityStatement};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::{Parameter, SessionSettings};
+use redoubt_txn::Isolation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 pub use cpu::cpu_percent;
@@ -36,6 +38,26 @@ pub enum Role {
     Writer,
 }
 
+/// Why a reader does not apply the records that it has received.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplayHold {
+    /// `pg_wal_replay_pause()` was called.
+    Paused,
+    /// Replay waits for a lock that a transaction on the reader holds.
+    Conflict,
+}
+
+impl ReplayHold {
+    /// Describes the cause, as a clause about the reader.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Paused => "its replay is paused",
+            Self::Conflict => "its replay waits for a lock that one of its transactions holds",
+        }
+    }
+}
+
 /// An instance's state as of its last heartbeat. Times are microseconds since 2000-01-01 UTC.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Member {
@@ -47,8 +69,14 @@ pub struct Member {
     pub pid: u32,
     /// The port on which clients can connect directly to this instance.
     pub port: u16,
+    /// The address of the instance's machine. Release 0.6.0 does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
     /// The instance's current role.
     pub role: Role,
+    /// What holds up replay on a reader, if anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_hold: Option<ReplayHold>,
     /// The LSN up to which commits are visible to the instance's snapshots.
     pub lsn: u64,
     /// The replication lag: how long the last batch of log records from the writer took to become visible, or has been
@@ -87,6 +115,10 @@ pub struct WalSenderState {
     pub started_us: i64,
     /// The LSN up to which commits are visible to the reader's snapshots, or 0 before the reader's first report.
     pub applied_lsn: u64,
+    /// The LSN up to which the reader has received the log, or 0 before its first report.
+    pub received_lsn: u64,
+    /// How long the last batch of log records that the reader received took to reach it.
+    pub receive_lag_us: u64,
     /// The reader's xmin, which holds back vacuum.
     pub xmin: u64,
     /// When the reader last reported its progress to the writer.
@@ -121,6 +153,8 @@ pub struct ClusterStatus {
     pub receiver: Option<WalReceiverState>,
     /// The commit time of the last transaction that this instance has replayed.
     pub last_commit_us: Option<i64>,
+    /// On a writer that was promoted, the LSN at which its replay ended.
+    pub replay_end_lsn: Option<u64>,
     /// Whether replay is paused, on a reader.
     pub pause_state: ReplayPauseState,
 }
@@ -189,6 +223,20 @@ pub(crate) fn in_recovery(settings: &SessionSettings) -> bool {
     settings.bool(Parameter::InHotStandby)
 }
 
+/// Fails with `55000` on a reader. `subject` names the functions that need the writer, for the hint.
+pub(crate) fn check_recovery_has_ended(settings: &SessionSettings, subject: &str) -> PgResult<()> {
+    if !in_recovery(settings) {
+        return Ok(());
+    }
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress")
+        .hint(format!("{subject} cannot be executed during recovery.")))
+}
+
+/// Fails with `55000` on a reader, for a function that reports the end of the log or writes to it.
+pub(crate) fn check_may_control_wal(settings: &SessionSettings) -> PgResult<()> {
+    check_recovery_has_ended(settings, "WAL control functions")
+}
+
 impl Session {
     /// Whether this instance is a reader. After a promotion, the value changes when the session receives its next
     /// message.
@@ -231,6 +279,17 @@ impl Session {
                 code::FEATURE_NOT_SUPPORTED,
                 "cannot set transaction read-write mode during recovery",
             ));
+        }
+        Ok(())
+    }
+
+    /// Checks a change of the transaction's isolation level. A reader refuses SERIALIZABLE.
+    pub(crate) fn check_isolation_in_recovery(&self, before: Isolation) -> PgResult<()> {
+        let level = self.tx().txn().isolation();
+        if level == Isolation::Serializable && level != before && self.in_recovery() {
+            let message = "cannot use serializable mode in a hot standby";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+                .hint("You can use REPEATABLE READ instead."));
         }
         Ok(())
     }

@@ -43,6 +43,7 @@ mod server_files;
 mod sizes;
 mod sslinfo;
 mod statistics;
+mod stream_processes;
 mod text_search;
 mod type_info;
 mod type_input;

@@ -31,9 +31,9 @@ use std::time::{Duration, Instant};
 mod member;
 pub(crate) mod statistics;
 
-/// The exclusive upper bound of process IDs. Linux PIDs have at most seven digits, and monitoring tools such as
-/// pganalyze's collector rely on that.
-const PROCESS_ID_LIMIT: u32 = 10_000_000;
+/// The exclusive upper bound of sessions' process IDs. Those of the streams between instances follow. Linux PIDs have
+/// at most seven digits, and monitoring tools such as pganalyze's collector rely on that.
+pub(crate) const SESSION_PROCESS_ID_LIMIT: u32 = 9_900_000;
 
 /// Access to the log's durable LSN, with asynchronous waits for it to advance.
 pub trait Durability: Send + Sync {
@@ -478,7 +478,7 @@ impl Instance {
 
     /// Returns the next process ID in sequence. It may still be in use by a session.
     pub(crate) fn allocate_process_id(&self) -> i32 {
-        (self.next_process_id.fetch_add(1, Ordering::Relaxed) % PROCESS_ID_LIMIT).max(1).cast_signed()
+        (self.next_process_id.fetch_add(1, Ordering::Relaxed) % SESSION_PROCESS_ID_LIMIT).max(1).cast_signed()
     }
 
     /// Adds a session to the registry, enforcing the connection limits. Workers have separate limits.

@@ -24,7 +24,9 @@ impl Session {
     pub(crate) fn set_modes(&self, modes: &TransactionModes) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         if let Some(level) = modes.isolation {
+            let before = self.tx().txn().isolation();
             self.set_isolation_level(level)?;
+            self.check_isolation_in_recovery(before)?;
         }
         if let Some(read_only) = modes.read_only {
             self.check_change_of_access_mode(read_only)?;

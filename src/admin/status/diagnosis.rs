@@ -18,7 +18,7 @@ use crate::error::{Error, ErrorClass, Result};
 use crate::instance::reports::{ArchiverStatus, WriterStatus};
 use crate::program::shell_quote;
 use redoubt_commands::unknown_settings;
-use redoubt_session::cluster::Role;
+use redoubt_session::cluster::{ReplayHold, Role};
 use redoubt_session::settings::{Parameter, Settings};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -458,10 +458,25 @@ impl DiagnosisBuilder {
                 Role::Starting => {
                     self.add_degraded(format!("{name} is starting"), "wait; if this persists, see its log")
                 }
-                Role::Reader if lag_s >= MAX_READER_LAG_S => self.add_degraded(
-                    format!("{name} is {lag_s} s behind the writer"),
-                    "check its load and its network",
-                ),
+                Role::Reader if lag_s >= MAX_READER_LAG_S => {
+                    let cause = member.replay_hold.map(|hold| format!(": {}", hold.describe()));
+                    let advice = match member.replay_hold {
+                        None => "check its load and its network".into(),
+                        Some(ReplayHold::Paused) => {
+                            format!("run SELECT pg_wal_replay_resume() on port {}", member.port)
+                        }
+                        Some(ReplayHold::Conflict) => {
+                            format!(
+                                "end that transaction on port {}, or lower max_standby_streaming_delay",
+                                member.port
+                            )
+                        }
+                    };
+                    self.add_degraded(
+                        format!("{name} is {lag_s} s behind the writer{}", cause.unwrap_or_default()),
+                        advice,
+                    )
+                }
                 _ => {}
             }
         }

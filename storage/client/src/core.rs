@@ -9,8 +9,8 @@ use std::time::Instant;
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, AppendBudget, DISK_FULL_NOTICE_ID, Message, NodeId, RejectReason, RequestId, SegmentId,
-    SegmentView, StatusRequest, VolumeId, WriterCore, WriterEvent,
+    Address, Append, AppendBudget, Message, NodeId, RejectReason, RequestId, SegmentId, SegmentView,
+    StatusRequest, VolumeId, WriterCore, WriterEvent,
 };
 
 use crate::budget_pool::AppendBudgetPool;
@@ -537,16 +537,7 @@ impl VolumeCore {
             Message::HistoryWritten(written) => written.request,
             _ => return false,
         };
-        if request == DISK_FULL_NOTICE_ID {
-            self.on_disk_full(message.address());
-            return true;
-        }
-        if crate::disk_full::is_disk_low_notice(message) {
-            self.on_disk_low();
-            return true;
-        }
-        if let Some(permille) = redoubt_protocol::reported_log_usage(message) {
-            self.record_log_usage(message.address(), permille);
+        if self.handle_space_notice(message) {
             return true;
         }
         if request.get() & READ_REQUEST_BIT != 0 {

@@ -13,8 +13,7 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::Lsn;
 use redoubt_protocol::{
-    Address, DISK_LOW_NOTICE_ID, DISK_RESERVE_USE_DURATION, Message, StatusRequest,
-    USE_DISK_RESERVE_REQUEST_ID,
+    Address, DISK_RESERVE_USE_DURATION, Message, StatusRequest, USE_DISK_RESERVE_REQUEST_ID,
 };
 
 use crate::core::VolumeCore;
@@ -123,6 +122,11 @@ impl DiskFullState {
             && !(SpaceReclaimGuard::is_active() && self.can_disk_reserve_help())
     }
 
+    /// Whether VDL has stalled after a node's notice for so long that no write quorum can have free space.
+    pub(crate) fn is_quorum_full(&self) -> bool {
+        self.is_full_longer_than(QUORUM_FULL_TIMEOUT)
+    }
+
     fn is_full_longer_than(&self, time: Duration) -> bool {
         self.full_since.is_some_and(|since| since.elapsed() >= time)
     }
@@ -130,10 +134,6 @@ impl DiskFullState {
     fn can_disk_reserve_help(&self) -> bool {
         self.space_freeing_wait.is_some_and(|(_, since)| since.elapsed() < DISK_RESERVE_TIMEOUT)
     }
-}
-
-pub(crate) fn is_disk_low_notice(message: &Message) -> bool {
-    matches!(message, Message::Rejected(refused) if refused.request == DISK_LOW_NOTICE_ID)
 }
 
 impl VolumeCore {
@@ -156,8 +156,7 @@ impl VolumeCore {
         let full = &mut writing.disk_full;
         full.full_since.get_or_insert_with(Instant::now);
         full.space_freeing_wait.take_if(|(lsn, _)| *lsn <= vdl);
-        let asked = node
-            .filter(|_| full.space_freeing_wait.is_some() && full.is_full_longer_than(QUORUM_FULL_TIMEOUT));
+        let asked = node.filter(|_| full.space_freeing_wait.is_some() && full.is_quorum_full());
         if asked.is_some() {
             full.disk_reserve_requested_at = Some(Instant::now());
         }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use redoubt_page::{Lsn, MAX_MTR_BYTES, Page, PageId, PgId, records};
 use redoubt_protocol::{
-    Address, FetchRecords, Message, NodeId, RecordBatch, Records, RejectReason, Rejected, RequestId,
+    Address, FetchRecords, HeldLog, Message, NodeId, RecordBatch, Records, RejectReason, Rejected, RequestId,
 };
 
 use crate::core::{RECORD_FETCH_REQUEST_BIT, VolumeCore, WriteState};
@@ -135,6 +135,16 @@ impl LogFollower {
         writing.log_tail.followers.entry(self.id).and_modify(|wants| wants.pinned_read_floor = lsn);
         self.core.update_pinned_read_floor(&mut writing);
         writing.writer.vdl()
+    }
+
+    /// How much of the nodes' logs a pin of the read floor holds. The follower must raise a pin that holds too much.
+    pub fn held_log(&self) -> HeldLog {
+        self.core.write_state.lock().log_tail.held_log
+    }
+
+    /// Whether writes have stopped because the nodes' disks are full.
+    pub fn is_disk_full(&self) -> bool {
+        self.core.write_state.lock().disk_full.is_quorum_full()
     }
 
     /// Reads pages as of VDL, and pins the read floor during the call. Blocks.

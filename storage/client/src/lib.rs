@@ -19,6 +19,7 @@ mod log_tail;
 mod membership;
 mod metadata;
 mod mirror;
+mod notices;
 mod placement;
 mod ranges;
 mod read_lease;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use redoubt_page::{Lsn, PgId, RecordFlags, RecordHeader, encode_record};
-use redoubt_protocol::Pressure;
+use redoubt_protocol::{HeldLog, Pressure};
 
 use crate::follower::{MAX_RECORD_RANGE_BYTES, RecordRange};
 use crate::throttle::FollowerBackpressure;
@@ -35,6 +35,8 @@ pub(crate) struct LogTail {
     pub(crate) followers: BTreeMap<u64, FollowerState>,
     /// The read points of the page comparisons in progress. The read floor must not rise above any of them.
     pub(crate) comparison_read_points: Vec<Lsn>,
+    /// How much of their logs the nodes keep for a follower that pins the read floor.
+    pub(crate) held_log: HeldLog,
     chunks: VecDeque<Chunk>,
     retained_bytes: usize,
     /// The total number of bytes ever appended.

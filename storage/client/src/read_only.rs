@@ -146,7 +146,7 @@ impl ReadOnlyVolume {
             | Message::RangeReply(RangeReply { request, .. })
             | Message::Rejected(Rejected { request, .. })
                 if request.get() & READER_REQUEST_BIT != 0
-                    && redoubt_protocol::reported_log_usage(message).is_none() =>
+                    && crate::notices::SpaceNotice::from_message(message).is_none() =>
             {
                 self.reads.on_response(*request, message);
                 true

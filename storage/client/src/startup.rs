@@ -20,6 +20,7 @@ use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{AddGroupDriver, read_volume_record};
 use crate::membership::{self, MembershipDriver};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
+use crate::notices::SpaceNotice;
 use crate::placement::SegmentPlacement;
 use crate::read_only::ReadOnlyVolume;
 use crate::transport::{DrainOptions, Transport};
@@ -137,10 +138,7 @@ impl NodeMessageReceiver {
             messages.retain(|message| !core.handle_during_recovery(message));
         }
         // Drop these notices. They are not responses to the recovery, and the nodes repeat them.
-        messages.retain(|message| {
-            !crate::disk_full::is_disk_low_notice(message)
-                && redoubt_protocol::reported_log_usage(message).is_none()
-        });
+        messages.retain(|message| SpaceNotice::from_message(message).is_none());
         self.shared.startup_messages.lock().extend(messages.drain(..));
         self.shared.message_arrived.notify_all();
     }

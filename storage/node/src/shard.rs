@@ -12,6 +12,7 @@ mod comparison;
 mod create;
 mod disk_full;
 mod donor;
+mod held_log;
 mod hot_pages;
 mod listing;
 mod materialise;
@@ -168,6 +169,7 @@ pub struct Shard<S: Storage> {
     reads: read_loop::ReadState,
     coalesce_state: coalesce::CoalesceState,
     disk_space: disk_full::DiskSpaceState,
+    held_log_reported_at: held_log::HeldLogReportTime,
     reclaim_state: reclaim::ReclaimState,
     repairs: repair::RepairState,
     catch_up: RefCell<CatchUp>,

@@ -20,6 +20,7 @@ mod control;
 mod election;
 mod geometry;
 mod growth;
+mod held_log;
 mod history;
 mod ids;
 mod injected_bugs;
@@ -64,6 +65,7 @@ pub use election::{
 };
 pub use geometry::{CopyCount, GroupMember, Membership, ReadWriteQuorums, VolumeGeometry};
 pub use growth::{AddGroupCore, AddGroupError, AddGroupStep, VolumeCounters};
+pub use held_log::{HELD_LOG_MARKS_PERMILLE, HeldLog, HeldLogMark};
 pub use history::{HistoryError, MAX_TRUNCATED_RANGES, TruncatedRange, TruncationHistory};
 pub use ids::{ControlToken, NodeId, PersistToken, RequestId, SegmentId, SenderId, VolumeId, Zone};
 pub use injected_bugs::InjectedBug;
@@ -88,7 +90,7 @@ pub use rejection::{
     USE_DISK_RESERVE_REQUEST_ID, log_usage_notice, reported_log_usage,
 };
 pub use replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
-pub use roster::{ReaderRegistry, RetentionHorizons};
+pub use roster::{EvictionCause, ReaderRegistry, RetentionHorizons};
 pub use segment::{
     CompactSegmentOutput, LogPositions, RecordRequester, SegmentCore, SegmentOutput, SegmentStartLsns,
 };

@@ -8,6 +8,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use redoubt_page::Lsn;
 
+use crate::held_log::HeldLog;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::throttle::Pressure;
 
@@ -37,6 +38,17 @@ impl RetentionHorizons {
     }
 }
 
+/// Why the writer evicts a reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EvictionCause {
+    /// The reader has not reported within the timeout.
+    Silent,
+    /// The reader holds too much of a node's log.
+    HoldsLog,
+    /// The records that the reader has not applied take too much memory.
+    HoldsMemory,
+}
+
 #[derive(Debug)]
 struct ReaderEntry {
     retention_horizons: RetentionHorizons,
@@ -49,7 +61,9 @@ struct ReaderEntry {
 #[derive(Debug)]
 pub struct ReaderRegistry {
     timeout_ms: u64,
+    /// How many bytes of records may wait in memory for one reader.
     max_lag_bytes: u64,
+    held_log: HeldLog,
     /// The oldest page versions and snapshots that the next new reader will need. A new reader starts at the end of the
     /// replication stream.
     stream_end_horizons: RetentionHorizons,
@@ -77,6 +91,7 @@ impl ReaderRegistry {
         Self {
             timeout_ms,
             max_lag_bytes,
+            held_log: HeldLog::default(),
             stream_end_horizons: stream_end,
             streamed_bytes: 0,
             stream_byte_offsets_by_lsn: stream_offsets,
@@ -150,6 +165,11 @@ impl ReaderRegistry {
         self.stream_byte_offsets_by_lsn.drain(..self.stream_offset_index(self.horizons().oldest_read_point));
     }
 
+    /// Notes what the nodes have reported about the log that the read floor holds.
+    pub fn set_held_log(&mut self, held_log: HeldLog) {
+        self.held_log = held_log;
+    }
+
     /// The number of bytes of records sent to readers after `lsn`, which must be the current position of some reader.
     fn streamed_bytes_after(&self, lsn: Lsn) -> u64 {
         self.stream_byte_offsets_by_lsn
@@ -166,22 +186,28 @@ impl ReaderRegistry {
         let advancing = |entry: &&ReaderEntry| {
             entry.last_progress_ms.is_some_and(|at_ms| now_ms < at_ms + READER_PROGRESS_TIMEOUT_MS)
         };
-        let lags = self
-            .readers
-            .values()
-            .filter(advancing)
-            .map(|entry| self.streamed_bytes_after(entry.retention_horizons.oldest_read_point));
-        Pressure::from_reader_lag(lags.max()?, self.max_lag_bytes)
+        let advancing_readers = self.readers.values().filter(advancing);
+        let slowest = advancing_readers.map(|entry| entry.retention_horizons.oldest_read_point).min()?;
+        let of_memory = Pressure::from_reader_lag(self.streamed_bytes_after(slowest), self.max_lag_bytes);
+        let of_log = Pressure::from_held_log(self.held_log.permille(slowest));
+        Pressure::most_restrictive(of_memory.into_iter().chain(of_log))
     }
 
     /// The readers that have timed out or are too far behind. The page and row versions that they need are still
     /// retained until [`ReaderRegistry::remove`].
-    pub fn readers_to_evict(&self, now_ms: u64) -> Vec<u64> {
-        let is_overdue = |entry: &ReaderEntry| {
-            now_ms > entry.last_report_ms + self.timeout_ms
-                || self.streamed_bytes_after(entry.retention_horizons.oldest_read_point) > self.max_lag_bytes
+    pub fn readers_to_evict(&self, now_ms: u64) -> Vec<(u64, EvictionCause)> {
+        let cause = |entry: &ReaderEntry| {
+            let read_point = entry.retention_horizons.oldest_read_point;
+            // A reader of the previous writer has no read point until it reports.
+            if read_point > Lsn::ZERO && self.held_log.must_release(read_point) {
+                Some(EvictionCause::HoldsLog)
+            } else if self.streamed_bytes_after(read_point) > self.max_lag_bytes {
+                Some(EvictionCause::HoldsMemory)
+            } else {
+                (now_ms > entry.last_report_ms + self.timeout_ms).then_some(EvictionCause::Silent)
+            }
         };
-        self.readers.iter().filter(|(_, entry)| is_overdue(entry)).map(|(reader, _)| *reader).collect()
+        self.readers.iter().filter_map(|(reader, entry)| Some((*reader, cause(entry)?))).collect()
     }
 
     /// Evicts a reader. The reader gets no further records from this writer or any later writer.

@@ -193,7 +193,7 @@ impl World {
         self.readers.values_mut().for_each(|reader| reader.frames.push_back(frame.clone()));
         self.streamed_lsn = frame.1;
         self.reader_registry.on_streamed(horizons_at_lsn(frame.1), frame.0.len() as u64);
-        for id in self.reader_registry.readers_to_evict(now_ms) {
+        for (id, _) in self.reader_registry.readers_to_evict(now_ms) {
             self.reader_registry.remove(id);
             self.untracked_readers.extend(self.readers.remove_entry(&id));
         }

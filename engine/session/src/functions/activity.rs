@@ -1,6 +1,7 @@
 //! Functions that show and signal other sessions: `pg_stat_activity`, `pg_locks`, `pg_cancel_backend` and
 //! `pg_terminate_backend`.
 
+use super::stream_processes::{StreamProcess, stream_processes};
 use super::{
     FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
@@ -261,7 +262,31 @@ fn pg_stat_get_activity(
         }
         rows.push(make_row(&desc, fields));
     }
+    let streams = session.instance.cluster().map(|cluster| stream_processes(&cluster.status()));
+    for process in streams.iter().flatten().filter(|process| only.is_none_or(|only| only == process.pid)) {
+        rows.push(make_row(&desc, stream_process_fields(env, process)?));
+    }
     super::project_declared_columns(env, context, rows)
+}
+
+/// Returns the columns of `pg_stat_get_activity` for a process that has no role and no database.
+fn stream_process_fields(env: &Env<'_>, process: &StreamProcess) -> PgResult<Vec<Datum>> {
+    let mut fields = vec![Datum::Null; ACTIVITY_COLUMNS.len()];
+    fields[1] = Datum::Int4(process.pid);
+    fields[3] = Datum::text(process.application_name.as_str());
+    fields[17] = Datum::text(process.backend_type);
+    if !may_see_sessions(env, 0)? {
+        fields[5] = Datum::text("<insufficient privilege>");
+        return Ok(fields);
+    }
+    fields[4] = process.state.map_or(Datum::Null, Datum::text);
+    fields[5] = Datum::text("");
+    fields[6] = Datum::text(process.wait_event.0);
+    fields[7] = Datum::text(process.wait_event.1);
+    fields[10] = process.started_us.map_or(Datum::Null, Datum::TimestampTz);
+    fields[12] = process.client_address.map_or(Datum::Null, super::server::host_to_inet);
+    fields[16] = process.xmin.map_or(Datum::Null, |xmin| Datum::Oid(xmin as u32));
+    Ok(fields)
 }
 
 fn session_memory(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {

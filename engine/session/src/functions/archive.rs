@@ -1,6 +1,7 @@
 //! `pg_create_restore_point`, `pg_switch_wal`, `redoubt_snapshot` and `pg_stat_archiver`.
 
 use super::{FunctionTable, make_row, make_tuple_desc, session_functions};
+use crate::cluster::check_may_control_wal;
 use crate::instance::Instance;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, types};
@@ -21,6 +22,7 @@ fn create_restore_point(
     _: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
+    check_may_control_wal(env.tx.settings)?;
     let name = args[0].as_str()?;
     if name.len() > MAX_NAME_BYTES {
         let message = format!("value too long for restore point (maximum {MAX_NAME_BYTES} characters)");
@@ -56,6 +58,7 @@ fn switch_wal(
     _: &CallContext<'_>,
     _: &[Datum],
 ) -> PgResult<Datum> {
+    check_may_control_wal(env.tx.settings)?;
     Ok(archive_now(instance, env, None)?.unwrap_or_else(|| Datum::Lsn(instance.durable_lsn().get())))
 }
 

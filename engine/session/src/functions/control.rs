@@ -19,8 +19,12 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_control_recovery": control_recovery;
     "pg_get_wal_summarizer_state": summarizer_state;
     "pg_split_walfile_name": split_segment_name;
-    "pg_walfile_name": |_, _, args| Ok(wal_file_and_offset(&args[0])?.0);
-    "pg_walfile_name_offset": |_, _, args| {
+    "pg_walfile_name": |env, _, args| {
+        crate::cluster::check_recovery_has_ended(env.tx.settings, "pg_walfile_name()")?;
+        Ok(wal_file_and_offset(&args[0])?.0)
+    };
+    "pg_walfile_name_offset": |env, _, args| {
+        crate::cluster::check_recovery_has_ended(env.tx.settings, "pg_walfile_name_offset()")?;
         let (name, offset) = wal_file_and_offset(&args[0])?;
         Ok(make_record([("file_name", TEXT, name), ("file_offset", INT4, offset)]))
     };

@@ -1,6 +1,7 @@
 //! Functions that report LSNs, instance roles and log streams: PostgreSQL's hot standby functions and their Aurora
 //! counterparts.
 
+use super::stream_processes::{WAL_RECEIVER_PROCESS_ID, wal_sender_process_id};
 use super::{
     FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
@@ -82,21 +83,18 @@ fn pause_state(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum])
 }
 
 fn current_wal_lsn(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    if crate::cluster::in_recovery(env.tx.settings) {
-        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress")
-            .hint("WAL control functions cannot be executed during recovery."));
-    }
+    crate::cluster::check_may_control_wal(env.tx.settings)?;
     Ok(Datum::Lsn(instance.durable_lsn().get()))
 }
 
 /// On a reader, returns the LSN that `ahead` picks from the cluster status, falling back to the LSN up to which commits
-/// are visible. Returns NULL on other instances.
+/// are visible. On a writer, returns the LSN at which replay ended, or NULL if it was not promoted.
 fn lsn_on_reader(instance: &Instance, env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
     let status = cluster_status(instance, env);
     if status.local_member.role == Role::Reader {
         Datum::Lsn(ahead(&status).unwrap_or(status.local_member.lsn))
     } else {
-        Datum::Null
+        status.replay_end_lsn.map_or(Datum::Null, Datum::Lsn)
     }
 }
 
@@ -131,21 +129,22 @@ fn pg_stat_get_wal_senders(
         let sender = status.wal_senders.get(&member.run)?;
         let reported = |value| if sender.applied_lsn > 0 { value } else { Datum::Null };
         let lsn = reported(Datum::Lsn(sender.applied_lsn));
-        let lag = reported(Datum::Interval(Interval {
-            months: 0,
-            days: 0,
-            usecs: member.effective_lag_us() as i64,
-        }));
+        let received_lsn = reported(Datum::Lsn(sender.received_lsn));
+        let interval = |us: u64| reported(Datum::Interval(Interval { months: 0, days: 0, usecs: us as i64 }));
+        let lag_us = member.effective_lag_us();
+        // A reader that has fallen silent is not known to have received anything since.
+        let silence_us = lag_us - member.lag_us;
+        let receive_lag = interval(sender.receive_lag_us.saturating_add(silence_us).min(lag_us));
         Some(make_record([
-            ("pid", INT4, Datum::Int4(member.pid as i32)),
+            ("pid", INT4, Datum::Int4(wal_sender_process_id(member))),
             ("state", TEXT, Datum::text(if lsn.is_null() { "startup" } else { "streaming" })),
             ("sent_lsn", PG_LSN, Datum::Lsn(status.sent_lsn)),
-            ("write_lsn", PG_LSN, lsn.clone()),
-            ("flush_lsn", PG_LSN, lsn.clone()),
+            ("write_lsn", PG_LSN, received_lsn.clone()),
+            ("flush_lsn", PG_LSN, received_lsn),
             ("replay_lsn", PG_LSN, lsn),
-            ("write_lag", INTERVAL, lag.clone()),
-            ("flush_lag", INTERVAL, lag.clone()),
-            ("replay_lag", INTERVAL, lag),
+            ("write_lag", INTERVAL, receive_lag.clone()),
+            ("flush_lag", INTERVAL, receive_lag),
+            ("replay_lag", INTERVAL, interval(lag_us)),
             ("sync_priority", INT4, Datum::Int4(0)),
             ("sync_state", TEXT, Datum::text("async")),
             ("reply_time", TIMESTAMPTZ, reported(Datum::TimestampTz(sender.last_reply_us))),
@@ -165,7 +164,7 @@ fn pg_stat_get_wal_receiver(
     let Some(receiver) = status.receiver else { return Ok(Datum::Null) };
     let writer = status.members.iter().find(|member| member.role == Role::Writer);
     Ok(make_record([
-        ("pid", INT4, Datum::Int4(status.local_member.pid as i32)),
+        ("pid", INT4, Datum::Int4(WAL_RECEIVER_PROCESS_ID)),
         ("status", TEXT, Datum::text("streaming")),
         ("receive_start_lsn", PG_LSN, Datum::Lsn(receiver.start_lsn)),
         ("receive_start_tli", INT4, Datum::Int4(1)),

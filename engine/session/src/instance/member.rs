@@ -34,7 +34,8 @@ impl Instance {
     /// Starts process IDs at a random value. Sessions keep their process IDs when they move between instances, so an
     /// instance that may receive sessions must avoid handing out the same IDs as the others.
     pub fn seed_process_ids(&self, random: u64) {
-        self.next_process_id.store((random % u64::from(super::PROCESS_ID_LIMIT)) as u32, Ordering::Relaxed);
+        self.next_process_id
+            .store((random % u64::from(super::SESSION_PROCESS_ID_LIMIT)) as u32, Ordering::Relaxed);
     }
 
     /// Returns the process IDs of the sessions that have been told to terminate.

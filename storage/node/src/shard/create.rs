@@ -180,6 +180,7 @@ impl<S: Storage> Shard<S> {
             reads: ReadState::new(options.cached_pages),
             coalesce_state: Default::default(),
             disk_space: Default::default(),
+            held_log_reported_at: Default::default(),
             reclaim_state: Default::default(),
             repairs: Default::default(),
             background_loop_wakeup: Default::default(),

@@ -4,6 +4,7 @@ use core::num::NonZeroU64;
 use core::ops::Range;
 
 use super::{BULK_THRESHOLD_BYTES_PER_MS, ThrottleCause};
+use crate::held_log::MAX_HELD_LOG_PERMILLE;
 
 const MAX_PERMILLE: u64 = 1000;
 /// The range of a node's log usage over which writers are increasingly slowed down. Usage is in thousandths: 0 at the
@@ -13,6 +14,9 @@ const LOG_PRESSURE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect
 /// The range of a reader's lag over which writers are increasingly slowed down. The range is lowered if the reader
 /// would otherwise be evicted for its lag first.
 const READER_LAG_BYTES_RANGE: Range<u64> = (4 << 20)..(36 << 20);
+/// The range of the share of a node's log that a reader holds, in thousandths, over which writers are increasingly
+/// slowed down.
+const READER_HELD_LOG_PERMILLE_RANGE: Range<u64> = 125..MAX_HELD_LOG_PERMILLE as u64 / 4 * 3;
 const READER_PRESSURE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not zero");
 
 /// A limit on the write rate, caused by a lagging reader, archive or node.
@@ -50,6 +54,12 @@ impl Pressure {
         let end = READER_LAG_BYTES_RANGE.end.min(max_lag_bytes / 2);
         let range = READER_LAG_BYTES_RANGE.start.min(end / 2)..end;
         Self::new(ThrottleCause::Reader, lag_bytes, range, READER_PRESSURE_MIN_BYTES_PER_S)
+    }
+
+    /// The write rate limit caused by a reader that holds this share of a node's log, if any.
+    pub fn from_held_log(permille: u16) -> Option<Self> {
+        let range = READER_HELD_LOG_PERMILLE_RANGE;
+        Self::new(ThrottleCause::Reader, permille.into(), range, READER_PRESSURE_MIN_BYTES_PER_S)
     }
 
     /// The write rate limit caused by a lagging archive, if any. It starts when half of the archiver's buffers are in
