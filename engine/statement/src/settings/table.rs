@@ -373,7 +373,7 @@ parameters! {
     Format4Partitions "redoubt.format_4_partitions" ParameterKind::Bool, "off", Superuser, [NotInSample], "Redoubt", "Whether new hash-partitioned tables hash jsonb as releases up to 0.3.0 did; needed to restore their dumps.";
     InstanceName "redoubt.instance" ParameterKind::Text, "", Internal, [NotInSample], "Redoubt", "The name of this instance in a cluster with readers.";
     IoMethod "redoubt.io_method" ParameterKind::Enum(&["auto", "io_uring", "glommio", "portable"]), "auto", Postmaster, [], "Redoubt", "How storage nodes do disk I/O: io_uring, io_uring through glommio, blocking calls, or io_uring where the kernel allows it.";
-    LogLazySize "redoubt.log_lazy_size" ParameterKind::Int(16_384, MAX_INT, Unit::KB), "524288", Postmaster, [], "Redoubt", "Amount of log that may accumulate before storage nodes coalesce it into page images.";
+    LogLazySize "redoubt.log_lazy_size" ParameterKind::Int(16_384, MAX_INT, Unit::KB), "524288", Postmaster, [], "Redoubt", "Amount of log that may accumulate before storage nodes coalesce it into page images; by default at most a quarter of redoubt.log_size.";
     LogSize "redoubt.log_size" ParameterKind::Int(131_072, MAX_INT, Unit::KB), "2097152", Postmaster, [], "Redoubt", "Maximum size of the log of a group of storage nodes on one device.";
     MaxCapacity "redoubt.max_capacity" ParameterKind::Real(0.0, 1024.0, Unit::None), "0", Postmaster, [], "Redoubt", "Maximum capacity of an instance, in units of 2 GB; 0 keeps its size fixed.";
     MaxReaders "redoubt.max_readers" ParameterKind::Int(0, 15, Unit::None), "0", Postmaster, [], "Redoubt", "Maximum number of readers that a cluster scales up to under load; 0 keeps their number fixed.";
