@@ -99,9 +99,9 @@ impl<S: Storage> Shard<S> {
                 return Err(error);
             }
             self.tick_catch_up();
+            self.report_held_log();
             self.report_disk_full();
             self.report_log_fill();
-            self.report_held_log();
             self.deliver_outgoing();
             let is_idle = self.handle.is_idle() && self.log.full_chunk_count() > 1
                 || is_tick
