@@ -131,8 +131,8 @@ impl RunningShards {
                     let Either::Left((ended, _)) = select(shards, work).await;
                     ended
                 };
-                // SAFETY: the future creates all its `Rc`s and cells itself, and keeps them to itself. The thread-locals
-                // of the nodes and the transports are scratch space or flags that no poll leaves borrowed.
+                // SAFETY: the future creates all its `Rc`s and cells itself, and keeps them to itself. The
+                // thread-locals of the nodes and the transports are scratch space or flags that no poll leaves in use.
                 #[expect(unsafe_code, reason = "a committing session may poll the shards")]
                 let driven = pinned.and_then(|()| unsafe { storage.drive(life) });
                 let result = driven.unwrap_or_else(|error| Err(error.into()));
