@@ -19,48 +19,61 @@ endif
 PROFILE :=
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,release)/redoubt
 
-.PHONY: help run try campaigns durability lint test test-all check build conformance ratchet sqlsmith differential fuzz sweep clients applications growth sim groups bench cost tenants opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
+.PHONY: help run try lint test test-all check build bench groups tenants opening docs optimize package test-install test-console test-kubernetes advisories
 
 help:
-	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
-	@echo "make test           all but the long tests"
-	@echo "make lint           rustfmt, clippy and the checks of dependencies; .ci/run calls it and make test"
-	@echo "make test-all       the long tests, which make test leaves out  (AREA=sql,server,storage,simulator,cluster,backup,faults; PROFILE=release)"
-	@echo "make check          the quick one: format, clippy, unit tests, tidy"
-	@echo "make try            psql on a new server that is quick to build  (FILE=some.sql, PORT=)"
-	@echo "make campaigns      the long runs of which the tests have a slice, one after the other: several hours"
-	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (VERSION=18, as for the generators, clients and applications; FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions, CORE=1 without them; EXECUTOR=datafusion compares executors, WORK=1 the blocks read)"
-	@echo "make ratchet        all that passed of those suites, on both versions; make test-all has a slice of 18"
-	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
-	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, SWITCHOVERS=n, MINUTES= of each)"
-	@echo "make durability     every way of learning of a commit, with power failures  (SEED=, MINUTES=)"
-	@echo "make fuzz           damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
-	@echo "make sweep          every function with large arguments, under a memory limit and a cancel  (ONLY=^st_)"
-	@echo "make clients        real drivers and mappers of six languages against a new server  (ONLY=django)"
-	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
-	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
-	@echo "make test-kubernetes the operator, its manual, and accidents under load, on a Kubernetes of three zones; needs root  (ONLY=test_manual)"
-	@echo "make growth         time and memory of jobs at n and 10 n, catalog queries, small jobs beside many objects  (GROWTH=\"--only rows\")"
-	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, cores, costs, readers, serverless, storage, volume or zones measures that feature)"
-	@echo "make cost           instructions of each load beside PostgreSQL's, against their ceilings  (ONLY=core; ONLY=upsert lists its functions; ACCEPT=1)"
-	@echo "make tenants        instructions of small jobs beside 100 tables, and beside 100,000 in 1,000 schemas"
-	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
-	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
-	@echo "make groups         a volume of 13,000 small protection groups grows, commits, fails over and repairs a node  (GROUPS=)"
-	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
-	@echo "make faults         thirty minutes of accidents under load on one machine, thirty with delay and loss, thirty of pairs on three; needs root  (FAULT_MINUTES=, SEED=, ONLY=pairs)"
-	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
-	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
-	@echo "make build          the binary alone: $(BIN)  (PROFILE=dev, also for run and docs, is the build of make test)"
-	@echo "make docs           renew the generated pages: docs/cli.md, docs/metrics.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
-	@echo "make optimize       the binary with profile-guided optimisation: $(BIN)-optimized"
-	@echo "make package        a Debian package, a tarball, a container's files, the operator and its chart in $(DIST)  (DIST=; PGO=0 skips make optimize; REDOUBT_BIN= and OPERATOR_BIN= pack those)"
-	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
-	@echo "make test-upgrade   clusters of the last three releases, which are built once, are upgraded under load"
-	@echo "make advisories     fetch the advisory database and check the dependencies against it"
+	@echo "make run          build, and start a server on 127.0.0.1:$(PORT) with its data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
+	@echo "make build        only build $(BIN)  (PROFILE=dev builds sooner)"
+	@echo "make test         run all but the long tests"
+	@echo "make test-all     run the long tests  (AREA=sql,server,storage,simulator,cluster,backup,faults)"
+	@echo "make lint         run rustfmt, clippy and the checks of dependencies"
+	@echo "make conformance  run PostgreSQL's own suites, and print a score  (VERSION=18, FILE=int4)"
+	@echo "make sim          run the storage tier under simulated faults  (SEED=n, SEEDS=a..b)"
+	@echo "make bench        measure Redoubt beside PostgreSQL  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
+	@echo "make campaign     list the long runs, or start one  (NAME=)"
+	@echo "make docs         renew the generated pages of the manual"
+	@echo "make package      build a Debian package, a tarball, a container's files and the operator in $(DIST)  (PGO=0)"
+	@echo "CONTRIBUTING.md has the targets for daily work on the code and for a release."
+
+# The long runs. Each is also a target, and `NAME=all` runs those of the first list.
+RELEASE_CAMPAIGNS := conformance passing-suites differential durability sqlsmith fuzz sweep sim many-groups soak faults failover restores
+OTHER_CAMPAIGNS := clients applications cost growth many-tables crash-start
+.PHONY: campaign $(RELEASE_CAMPAIGNS) $(OTHER_CAMPAIGNS)
+
+campaign:
+ifneq ($(origin NAME),command line)
+	@echo "make campaign NAME=..."
+	@echo "  all             conformance, sim and the next eleven, one after the other: several hours"
+	@echo "  passing-suites  all that has passed of PostgreSQL's suites, on both versions"
+	@echo "  differential    random work whose answers must be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=, SWITCHOVERS=, MINUTES=)"
+	@echo "  durability      every way of learning of a commit, with power failures  (SEED=, MINUTES=)"
+	@echo "  sqlsmith        random queries against PostgreSQL and Redoubt  (SMITH=\"--queries=100 7\")"
+	@echo "  fuzz            damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
+	@echo "  sweep           every function with large arguments, under a memory limit and a cancel  (ONLY=^st_)"
+	@echo "  many-groups     a volume of 13,000 small protection groups grows, fails over and repairs a node  (GROUPS=)"
+	@echo "  soak            thirty minutes of TPC-B, in which memory and disk space must level off  (MINUTES=)"
+	@echo "  faults          ninety minutes of accidents under load; needs root  (FAULT_MINUTES=, SEED=, ONLY=pairs)"
+	@echo "  failover        failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
+	@echo "  restores        restores and clones of 50 random moments of a load with crashes  (MOMENTS=, LOAD_SECONDS=)"
+	@echo "  clients         real drivers and mappers of six languages  (ONLY=django)"
+	@echo "  applications    Airflow, Gitea, MLflow, Synapse and Wagtail  (ONLY=gitea)"
+	@echo "  cost            the instructions of each load beside PostgreSQL's  (ONLY=core, ACCEPT=1)"
+	@echo "  growth          the time and memory of jobs at two sizes  (GROWTH=\"--only rows\")"
+	@echo "  many-tables     the instructions of small jobs beside 100 tables and beside 100,000"
+	@echo "  crash-start     the time from kill -9 to an answer, with 2 GiB of log"
+else ifeq ($(NAME),all)
+	TEST_HOOKS=1 $(MAKE) --keep-going --jobs=1 $(RELEASE_CAMPAIGNS) MINUTES=$(MINUTES)
+else
+	$(MAKE) --no-print-directory $(or $(filter $(NAME),$(RELEASE_CAMPAIGNS) $(OTHER_CAMPAIGNS)),$(error no campaign is called $(NAME)))
+endif
+
+# The names under which earlier manuals show three of the long runs.
+groups: many-groups
+tenants: many-tables
+opening: crash-start
 
 # These tests pause the server at named steps, which only a build with the feature test-hooks allows.
-campaigns faults failover: export TEST_HOOKS := 1
+faults failover: export TEST_HOOKS := 1
 
 build:
 	@[ -e $(BIN) ] || [ "$(PROFILE)" = dev ] || tools/estimate-build
@@ -80,9 +93,6 @@ run:
 try:
 	@tools/install-client
 	@PORT=$(PORT) tools/try $(FILE)
-
-campaigns:
-	$(MAKE) --keep-going --jobs=1 conformance ratchet differential durability sqlsmith fuzz sweep sim groups soak faults failover moments MINUTES=$(MINUTES)
 
 docs: $(if $(REDOUBT_BIN),,build)
 	$(or $(REDOUBT_BIN),$(BIN)) generate docs docs
@@ -147,7 +157,7 @@ conformance: build
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin conformance -- \
 	    $(if $(ACCEPT),--accept) $(if $(CORE),--core) $(if $(CONTRIB),--contrib) $(if $(POSTGIS),--postgis) $(if $(WORK),--work) $(if $(EXECUTOR),--executor=$(EXECUTOR)) $(FILE)
 
-ratchet: build
+passing-suites: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) WHOLE_RATCHET=1 cargo test --release --workspace --test sql ratchet::
 
@@ -213,7 +223,7 @@ cost: $(if $(REDOUBT_BIN),,build)
 	@tools/install-test-tools
 	@bench/cost/count.py $(or $(REDOUBT_BIN),$(BIN)) $(CARGO_TARGET_DIR)/cost $(if $(ONLY),--only $(ONLY)) $(if $(ACCEPT),--accept)
 
-tenants: $(if $(REDOUBT_BIN),,build)
+many-tables: $(if $(REDOUBT_BIN),,build)
 	@tools/install-client
 	@tools/install-test-tools
 	@bench/cost/tenants.py $(or $(REDOUBT_BIN),$(BIN)) $(CARGO_TARGET_DIR)/cost/tenants
@@ -240,15 +250,15 @@ failover: build
 
 MOMENTS ?= 50
 LOAD_SECONDS ?= 600
-moments: build
+restores: build
 	@tools/install-client
 	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup point_in_time::points_in_time_are_restored_in_embedded_mode
 
-opening: build
+crash-start: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) REDOUBT_OPENING_MIB=2048 cargo test --quiet --release --package redoubt-conformance --test server crash_restart:: -- --nocapture
 
-groups:
+many-groups:
 	REDOUBT_GROUPS=$(or $(GROUPS),13000) cargo test --release --package redoubt-quic --test cluster many_groups -- --nocapture
 
 # Without a seed: a range that takes a minute or two.

@@ -69,7 +69,7 @@ fn number_from_env(variable: &str) -> Option<usize> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// Checks restores to three points in time for each of `writers` successive writers. `make moments` checks more points,
+/// Checks restores to three points in time for each of `writers` successive writers. `make restores` checks more points,
 /// at random times in a longer run.
 fn check_recovery_points(mode: &[&str], writers: usize) {
     let wanted = number_from_env("BACKUP_MOMENTS").unwrap_or(3 * writers);

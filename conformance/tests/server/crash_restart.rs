@@ -1,7 +1,7 @@
 //! Tests that crash recovery replays no log: a server that was killed under load accepts queries quickly, however much
 //! of its log has not been coalesced into page images.
 //!
-//! `make test-all` uses a log of a few chunks and checks counters, which are the same on any machine. `make opening`
+//! `make test-all` uses a log of a few chunks and checks counters, which are the same on any machine. `make crash-start`
 //! writes 2 GiB of log and reports how long each start took.
 
 use redoubt_conformance::{Server, pgbench_path, read_metrics, scratch_dir, unused_port};

@@ -8,7 +8,7 @@ use redoubt_conformance::{
 };
 
 /// Returns the tests that are listed as passing. If the PostgreSQL version's results directory has a file named
-/// `slice`, only the tests named in that file are returned, except in `make ratchet`.
+/// `slice`, only the tests named in that file are returned, except in `make passing-suites`.
 fn passing_tests(suite: &Suite, name: &str) -> Vec<String> {
     let mut passing = read_lines(&suite.results_dir().join("passing").join(name));
     let slice = suite.results_dir().join("slice");

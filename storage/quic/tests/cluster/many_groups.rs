@@ -1,4 +1,4 @@
-//! Tests that a volume of many small protection groups grows, commits, fails over and repairs a node. `make groups`
+//! Tests that a volume of many small protection groups grows, commits, fails over and repairs a node. `make many-groups`
 //! runs the test with 13,000 groups.
 
 use std::time::{Duration, Instant};
