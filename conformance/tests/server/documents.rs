@@ -136,7 +136,7 @@ fn with_unused_ports(script: &str) -> String {
 }
 
 /// Runs a script and returns its output, including errors. It must succeed and leave the directory empty.
-fn run_in_empty_directory(script: &str) -> String {
+pub(crate) fn run_in_empty_directory(script: &str) -> String {
     let (home, dir) = (scratch_dir("tutorial-home"), scratch_dir("tutorial"));
     let binary = fs::canonicalize(redoubt_binary()).expect("the binary exists");
     std::os::unix::fs::symlink(binary, home.join("redoubt")).expect("linked");

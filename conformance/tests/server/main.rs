@@ -16,6 +16,7 @@ mod devices;
 mod documents;
 mod dropped_databases;
 mod encryption;
+mod examples;
 mod flushes;
 mod groups;
 mod handshake;
