@@ -301,7 +301,7 @@ fn hard_subsystems_have_a_readme() {
         "README.md",
         "ARCHITECTURE.md",
         "LICENSE",
-        "docs/glossary.md",
+        "docs/concepts.md",
         "storage/page/FORMAT.md",
         "storage/protocol/MESSAGES.md",
         "storage/page/README.md",

@@ -1,4 +1,4 @@
-//! Keeps seven days of a cluster's load history in bounded space (decision 77).
+//! Keeps seven days of a cluster's load history in bounded space (`console/README.md`).
 //!
 //! Each instance keeps the last few minutes of all instances in memory, as one sample per second. Readers exchange
 //! samples with the writer. The writer adds them to summaries stored in the volume, which all instances read. After a

@@ -1,4 +1,4 @@
-//! Aurora's Data API: SQL in signed HTTP requests. `docs/data-api.md` describes it for users.
+//! Aurora's Data API: SQL in signed HTTP requests. `docs/replication.md` describes it for users.
 //!
 //! A request is verified (`signature`), parsed (`call`), and passed to a session's thread (`sessions`), which lives for
 //! one call or one transaction. `results` encodes the rows.

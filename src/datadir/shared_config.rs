@@ -1,4 +1,4 @@
-//! The cluster-wide configuration (`docs/configuration.md`).
+//! The cluster-wide configuration (`docs/cluster.md`).
 //!
 //! Servers always load the files in their own directory. In a multi-machine cluster these are working copies of one
 //! record in the metadata store: a start or a reload publishes local edits, and other members' changes are written into

@@ -1,4 +1,4 @@
-//! Tests the functions, settings and roles that tools for Aurora and RDS expect (`docs/aurora.md`).
+//! Tests the functions, settings and roles that tools for Aurora and RDS expect (`docs/migrating.md`).
 
 mod roles;
 

@@ -26,7 +26,7 @@ fn slot_lag_is_reported_in_bytes_and_in_time() {
 }
 
 /// Checks that the system view columns that PostgreSQL fills in are filled in here too. `filled.txt` is the query's
-/// output on PostgreSQL 15 under this load, minus the differences that `docs/monitoring.md` explains.
+/// output on PostgreSQL 15 under this load, minus the differences that `docs/sql.md` explains.
 #[test]
 fn system_view_columns_populated_by_postgresql_are_also_populated() {
     let server =

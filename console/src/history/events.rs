@@ -1,4 +1,4 @@
-//! The cluster's event log: failovers, restarts, repairs, backups and throttling (decision 77).
+//! The cluster's event log: failovers, restarts, repairs, backups and throttling (`console/README.md`).
 //!
 //! Each instance keeps the newest events of all instances in memory, and the writer saves them, so an event outlives
 //! the instance that it describes. Each kind has its own ring of pages, so that a frequent kind does not push out a

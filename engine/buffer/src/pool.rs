@@ -1,7 +1,7 @@
 //! The buffer pool: tracks the pages in memory, fetches them, and evicts them.
 //!
 //! It never writes a page to storage. It evicts only pages that the storage tier can reconstruct: those whose LSN is at
-//! or below the VDL (storage.md, Reading). See the README for the locking rules.
+//! or below the VDL. See the README for the locking rules.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};

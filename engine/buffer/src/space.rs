@@ -12,7 +12,7 @@
 //!
 //! Creating and dropping a relation is made transactional by sweeping, not by undo. A directory entry records the
 //! transactions that created and dropped it, and [`Space::free_dead_relations`] frees relations whose creation aborted
-//! or whose drop is visible to all (storage.md, "Relations on the flat volume").
+//! or whose drop is visible to all.
 
 mod backtrack;
 mod control;

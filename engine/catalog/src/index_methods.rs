@@ -116,7 +116,7 @@ impl IndexMethod {
     pub fn kind(&self) -> Option<IndexKind> {
         match Self::implementation_oid(self.oid) {
             BTREE | HASH | GIN | BRIN | HNSW | IVFFLAT | BLOOM => Some(IndexKind::BTree),
-            // See docs/decisions/0013-sp-gist-indexes.md.
+            // See engine/access/README.md.
             GIST | SPGIST => Some(IndexKind::Gist),
             _ => None,
         }

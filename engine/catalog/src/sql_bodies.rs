@@ -78,7 +78,7 @@ pub(crate) static FUNCTION_BODIES: &[(Oid, &str)] = &[
     (6183, TS_DEBUG_SQL),
     (6184, "SELECT * FROM ts_debug(get_current_ts_config(), $1)"),
     // Aurora compatibility functions, starting with `aurora_version`. Values that are not measured are NULL
-    // (`docs/aurora.md`).
+    // (`docs/sql.md`).
     (8960, "SELECT split_part(current_setting('server_version'), ' ', 1) || '.0'"),
     (
         8961,

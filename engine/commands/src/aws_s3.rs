@@ -1,4 +1,4 @@
-//! The `aws_s3` extension: COPY that reads or writes an S3 object instead of the client connection (`docs/s3.md`).
+//! The `aws_s3` extension: COPY that reads or writes an S3 object instead of the client connection (`docs/extensions.md`).
 
 mod object;
 mod transfer;

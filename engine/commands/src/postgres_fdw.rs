@@ -1,4 +1,4 @@
-//! `postgres_fdw`: foreign tables on other servers (`docs/foreign-data.md`).
+//! `postgres_fdw`: foreign tables on other servers (`docs/extensions.md`).
 
 pub(crate) mod connections;
 mod import;

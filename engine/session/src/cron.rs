@@ -1,5 +1,5 @@
 //! `pg_cron`: a thread on the writer that starts jobs when they are due. All of its persistent state is in tables
-//! (`docs/decisions/0053-scheduled-jobs.md`).
+//! (`engine/session/README.md`).
 
 pub(crate) mod functions;
 pub(crate) mod run;

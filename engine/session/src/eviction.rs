@@ -1,4 +1,4 @@
-//! Evicts the caches that a session can rebuild, when memory is short (decision 89).
+//! Evicts the caches that a session can rebuild, when memory is short (`engine/interrupts/README.md`).
 //!
 //! An evicted prepared statement keeps only its text and the description sent to its client, and shares both with other
 //! sessions that prepared the same statement. It is parsed, analyzed and planned again at its next use.

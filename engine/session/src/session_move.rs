@@ -6,7 +6,7 @@
 //! until it is handled in one of these ways:
 //!
 //! 1. It is exported. Its serialized form needs a default, because earlier releases do not send it.
-//! 2. It prevents the move, and the session is closed with a reason for the operator. `docs/production.md` lists those
+//! 2. It prevents the move, and the session is closed with a reason for the operator. `docs/cluster.md` lists those
 //!    reasons.
 //! 3. It is ignored, with a comment that explains why no client can notice: it is a cache, it ends with a transaction,
 //!    or it belongs to the instance.

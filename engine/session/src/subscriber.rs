@@ -1,5 +1,5 @@
 //! The subscriber's side of logical replication: a thread that keeps one worker running for each enabled subscription
-//! (`docs/decisions/0033-one-worker-for-a-subscription.md`).
+//! (`engine/session/README.md`).
 
 mod apply;
 mod branch;

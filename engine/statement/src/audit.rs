@@ -1,4 +1,4 @@
-//! `pgaudit`: session and object audit logging (`docs/audit.md`).
+//! `pgaudit`: session and object audit logging (`docs/security.md`).
 //!
 //! Each running statement has a frame on a stack. The whole stack gets a statement ID when it first logs something, and
 //! each frame gets a substatement ID. Unless the library is preloaded, every entry point only tests one flag and

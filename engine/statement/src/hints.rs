@@ -1,5 +1,5 @@
 //! `pg_hint_plan`: finds a statement's hints, applies `Set` hints, and reports on their use
-//! (`docs/decisions/0098-hints.md`).
+//! (`engine/plan/src/hints/README.md`).
 
 mod table;
 

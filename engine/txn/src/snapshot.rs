@@ -1,6 +1,6 @@
 //! Snapshots, which determine the transactions that a statement sees.
 //!
-//! A snapshot is a single LSN: it sees the transactions whose commit record is at or below it (engine.md, "Visibility
+//! A snapshot is a single LSN: it sees the transactions whose commit record is at or below it (README.md, "Visibility
 //! order is commit-LSN order"). Two transaction IDs make the check cheap. When the snapshot was taken, all transactions
 //! below `xmin` had aborted or committed durably, and no ID from `xmax` on had been assigned.
 

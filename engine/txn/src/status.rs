@@ -1,7 +1,7 @@
 //! Commit status: two bits per transaction, on the pages of a dedicated relation.
 //!
 //! Only commits are written. An ID below the reserved limit that has no commit belongs to a transaction that aborted or
-//! was ended by a crash, so transactions need no other recovery (storage.md, Recovery).
+//! was ended by a crash, so transactions need no other recovery.
 //!
 //! Old pages are replaced by summaries (`status/summary.rs`) and truncated (`status/history.rs`).
 

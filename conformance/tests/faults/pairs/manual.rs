@@ -1,6 +1,6 @@
 //! Extracts the operator's commands from the manual.
 
-const MANUAL_PAGES: [&str; 3] = ["cluster.md", "backup.md", "operations.md"];
+const MANUAL_PAGES: [&str; 5] = ["cluster.md", "backup.md", "operations.md", "repair.md", "upgrading.md"];
 
 /// Returns the manual's command line for a command, with `values` substituted for its example values. The line must
 /// begin with `name` and have exactly the options in `values`, apart from optional ones in brackets. The option `N`

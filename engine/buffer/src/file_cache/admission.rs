@@ -2,7 +2,7 @@
 //!
 //! Writing a page costs more than one later hit saves, and replacing a page with one that is no more popular saves
 //! nothing. So a page becomes a *candidate* only when it is evicted from the pool for the second time within about one
-//! cache's worth of refusals. The index then compares it with the block at its clock hand (decision 80).
+//! cache's worth of refusals. The index then compares it with the block at its clock hand.
 
 use redoubt_page::PageId;
 

@@ -1,4 +1,4 @@
-//! The special roles of Amazon RDS (`docs/aurora.md`).
+//! The special roles of Amazon RDS (`docs/migrating.md`).
 //!
 //! They are ordinary `pg_authid` rows, and are special only if they have the setting [`RdsRole::MARKER_SETTING`], which
 //! dumps preserve. An *administrator* is a role with the privileges of `rds_superuser`. It can create other roles and

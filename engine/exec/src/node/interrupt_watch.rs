@@ -1,4 +1,4 @@
-//! The interrupt check made before every row of every node (`docs/decisions/0085-interrupts.md`).
+//! The interrupt check made before every row of every node (`engine/exec/README.md`).
 
 use crate::context::ExecContext;
 use redoubt_error::PgResult;

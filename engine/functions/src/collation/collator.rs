@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::sync::{LazyLock, OnceLock};
 
 /// Identifies a sort order and its sort key format, as recorded in `collversion` and `datcollversion`. See
-/// `docs/locales.md`.
+/// `docs/settings.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CollatorVersion {
     /// ICU's sort order. Up to storage format 6, every collation that sorts by language rules used it.

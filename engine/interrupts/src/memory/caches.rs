@@ -1,4 +1,4 @@
-//! Decides when sessions must evict their caches: plans, and anything else that they can rebuild (decision 89).
+//! Decides when sessions must evict their caches: plans, and anything else that they can rebuild (see the README).
 //!
 //! Caches do not report their size. Instead, the memory that a session has gained between statements since its last
 //! eviction counts as cached. The caches of all sessions together may be as large as the memory that is still free

@@ -3,7 +3,7 @@
 //!
 //! A function may copy its arguments a few times before the next interrupt check, and so take the process over its
 //! limit. For a large argument it first reserves headroom, so that all such calls together fit in the machine's memory
-//! (decision 78).
+//! (see the README).
 
 use super::{Account, budget, mappings};
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! Aurora's statistics functions (`docs/aurora.md`). Those that are defined in SQL over views are in
+//! Aurora's statistics functions (`docs/sql.md`). Those that are defined in SQL over views are in
 //! `engine/catalog/src/sql_bodies.rs`.
 
 use super::objects::{output_rows, output_tuple_desc};

@@ -1,4 +1,4 @@
-//! Committed notifications that some listener has not read yet (decision 89).
+//! Committed notifications that some listener has not read yet (see the README).
 //!
 //! Each notification is stored once, in its channel, with a sequence number that orders it across all channels. A
 //! listener has a read position in each of its channels, so a listener that does not read only causes a backlog in the

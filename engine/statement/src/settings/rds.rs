@@ -1,4 +1,4 @@
-//! The ways in which Amazon RDS changes the behavior of parameters (`docs/aurora.md`).
+//! The ways in which Amazon RDS changes the behavior of parameters (`docs/sql.md`).
 
 use super::{Parameter, Settings, UNSET_CUSTOM_VALUE};
 

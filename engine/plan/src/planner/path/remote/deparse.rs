@@ -1,5 +1,5 @@
 //! Deparses an expression as SQL for a remote server, if it has the same meaning there (see
-//! docs/decisions/0093-remote-queries.md).
+//! engine/commands/src/postgres_fdw/README.md).
 
 use super::sql::ParameterizedSql;
 use crate::builder::Builder;
