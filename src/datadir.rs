@@ -1,5 +1,6 @@
 //! A member's data directory: its format, configuration, keys, cluster membership and sockets.
 
+pub(crate) mod access_rules;
 pub(crate) mod admission;
 mod cgroup;
 pub(crate) mod config;

@@ -85,6 +85,7 @@ pub struct Server {
     pub dir: PathBuf,
     /// The server's port.
     pub port: u16,
+    password: Option<&'static str>,
     /// The time from the start to the first successful query.
     pub startup_duration: Duration,
 }
@@ -111,11 +112,22 @@ impl Server {
 
     /// Starts a server with a command that runs `redoubt start` on this directory and port, and waits until it accepts
     /// queries.
-    pub fn start_from_command(mut command: Command, dir: &Path, port: u16) -> Server {
+    pub fn start_from_command(command: Command, dir: &Path, port: u16) -> Server {
+        Server::start_with_password(command, dir, port, None)
+    }
+
+    /// Like [`Server::start_from_command`], for a server that may ask the role `postgres` for this password.
+    pub fn start_with_password(
+        mut command: Command,
+        dir: &Path,
+        port: u16,
+        password: Option<&'static str>,
+    ) -> Server {
         let started = Instant::now();
         let child = command.stdout(Stdio::null()).stderr(log_file(dir)).spawn().expect("the binary starts");
         let child = Some(child);
-        let mut server = Server { child, dir: dir.to_path_buf(), port, startup_duration: Duration::ZERO };
+        let mut server =
+            Server { child, dir: dir.to_path_buf(), port, password, startup_duration: Duration::ZERO };
         server.wait_until_ready();
         server.startup_duration = started.elapsed();
         server
@@ -124,8 +136,13 @@ impl Server {
     /// Wraps a server that runs inside this process and listens on `port`; `dir` is for its sockets. The caller is
     /// responsible for stopping it.
     pub fn in_this_process(dir: &Path, port: u16) -> Server {
-        let mut server =
-            Server { child: None, dir: dir.to_path_buf(), port, startup_duration: Duration::ZERO };
+        let mut server = Server {
+            child: None,
+            dir: dir.to_path_buf(),
+            port,
+            password: None,
+            startup_duration: Duration::ZERO,
+        };
         server.wait_until_ready();
         server
     }
@@ -188,6 +205,7 @@ impl Server {
             "postgres",
         ]);
         command.env("PGCONNECT_TIMEOUT", "10").env_remove("PGOPTIONS");
+        command.envs(self.password.map(|password| ("PGPASSWORD", password)));
         command
     }
 

@@ -234,5 +234,11 @@ fn to_http_error(error: PgError) -> HttpError {
         code::INSUFFICIENT_PRIVILEGE => StatusCode::FORBIDDEN,
         _ => StatusCode::CONFLICT,
     };
-    (status, error.message().into())
+    let fields = error.fields();
+    match (&fields.detail, &fields.hint) {
+        (Some(detail), Some(hint)) if fields.code == code::INVALID_PASSWORD => {
+            (status, format!("{}. {detail} {hint}", fields.message))
+        }
+        _ => (status, fields.message.clone()),
+    }
 }

@@ -37,6 +37,10 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct AccessKey {
     /// The role that statements run as.
     pub role: String,
+    /// The role's OID. It is recorded before the role is dropped or renamed, so that the key does not pass to the next
+    /// role of that name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role_oid: Option<u32>,
     /// The secret that requests are signed with.
     pub secret: String,
 }
@@ -135,6 +139,6 @@ impl Api {
             .map_err(|_| too_large())?
             .to_bytes();
         signature.check(&key.secret, head, &bytes)?;
-        Ok((Caller { client_info, role: key.role }, ApiRequest::parse(&bytes)?))
+        Ok((Caller { client_info, role: key.role, role_oid: key.role_oid }, ApiRequest::parse(&bytes)?))
     }
 }

@@ -21,6 +21,8 @@ const CANCEL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct Caller {
     pub client_info: ClientInfo,
     pub role: String,
+    /// If set, the role must have this OID.
+    pub role_oid: Option<u32>,
 }
 
 pub(crate) struct ApiSessions {
@@ -32,6 +34,7 @@ pub(crate) struct ApiSessions {
 pub(crate) struct ApiSessionHandle {
     id: String,
     role: String,
+    role_oid: Option<u32>,
     instance: Arc<Instance>,
     cancel_key: (i32, CancelSecret),
     event_sender: mpsc::Sender<Event>,
@@ -116,13 +119,14 @@ impl ApiSessions {
             .lock()
             .get(&call.transaction_id)
             .filter(|session| session.role == caller.role)
+            .filter(|session| caller.role_oid.is_none() || caller.role_oid == session.role_oid)
             .cloned()
             .ok_or_else(transaction_not_found)
     }
 
     async fn open(
         self: &Arc<Self>,
-        Caller { client_info, role }: Caller,
+        Caller { client_info, role, role_oid }: Caller,
         call: &ApiRequest,
         is_transaction: bool,
     ) -> Result<Arc<ApiSessionHandle>, ApiError> {
@@ -133,7 +137,7 @@ impl ApiSessions {
                 &client_info,
                 &role,
                 &database,
-                AuthProof::AccessKeySignature,
+                AuthProof::AccessKeySignature(role_oid),
                 &[("application_name", "Data API")],
             ) {
                 Ok(direct) => direct,
@@ -149,6 +153,7 @@ impl ApiSessions {
             let handle = Arc::new(ApiSessionHandle {
                 id: id.clone(),
                 role,
+                role_oid: direct.credential.role(),
                 instance,
                 cancel_key,
                 event_sender,

@@ -33,6 +33,8 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
             words.iter().skip(4).any(|word| *word == "trust"),
             "has the method trust, which is not allowed",
         )?;
+        // A sidecar or a forwarded port can deliver any client from the loopback address.
+        refuse(words.iter().skip(4).any(|word| *word == "owner"), "has the method owner, which is not allowed")?;
         refuse(words.iter().any(|word| word.starts_with('@')), "must not read a file with @")?;
         refuse(words[0] == "hostssl" && spec.tls_secret.is_none(), "needs tlsSecret")?;
     }
@@ -165,6 +167,7 @@ mod tests {
             (r#"settings: {work_mem: "1\nport = 1"}"#, "control character"),
             ("accessRules: ['host trust trust all md5']", ""),
             ("accessRules: ['host all all all trust#']", "method trust"),
+            ("accessRules: ['host all all all owner']", "method owner"),
             (r#"accessRules: ['host all all 10.0.0.0 255.0.0.0 "trust"']"#, "method trust"),
             (r"accessRules: ['host all all all \']", "one line"),
             (r#"accessRules: ['host " " all all trust']"#, "method trust"),

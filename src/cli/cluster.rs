@@ -92,11 +92,14 @@ pub(crate) struct JoinArguments {
     /// the metadata store.
     #[arg(long, value_name = "HOST")]
     advertise: Option<String>,
+    /// If this start creates the cluster's pg_hba.conf, the server's own user needs a password over TCP too.
+    #[arg(long, env = "REDOUBT_INIT_TCP_PASSWORD")]
+    pub(super) init_tcp_password: bool,
 }
 
 impl From<JoinArguments> for JoinOptions {
-    fn from(JoinArguments { join: join_token, advertise }: JoinArguments) -> Self {
-        Self { join_token, advertise }
+    fn from(JoinArguments { join: join_token, advertise, init_tcp_password }: JoinArguments) -> Self {
+        Self { join_token, advertise, requires_tcp_password_at_init: init_tcp_password }
     }
 }
 

@@ -259,7 +259,8 @@ pub(super) fn run_clone_command(arguments: CloneArguments) -> Result<()> {
         if_missing,
         json,
     } = arguments;
-    let joining = join_token.is_some().then_some(JoinOptions { join_token, advertise });
+    let joining =
+        join_token.is_some().then_some(JoinOptions { join_token, advertise, ..JoinOptions::default() });
     let Some(target) =
         resolve_target_and_flush_archive(&from, target, &directory, joining.as_ref(), if_missing)?
     else {

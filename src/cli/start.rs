@@ -149,6 +149,7 @@ impl StartArguments {
             has_readers_option: self.readers.is_some(),
             custom_endpoints: self.endpoint.clone(),
             enables_archiving_at_init: self.init_archive,
+            requires_tcp_password_at_init: self.joining.init_tcp_password,
             drain_timeout: self.drain_seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs),
         }
     }
@@ -206,7 +207,7 @@ pub(super) fn run_reader(
 fn hide_non_writer_option(argument: clap::Arg) -> clap::Arg {
     match argument.get_id().as_str() {
         "processes" | "readers" | "endpoint" | "node" | "writer" | "print" | "init_archive" | "join"
-        | "advertise" | "drain_seconds" => argument.hide(true),
+        | "init_tcp_password" | "advertise" | "drain_seconds" => argument.hide(true),
         "directory" => argument.help("The cluster's directory"),
         _ => argument,
     }

@@ -139,6 +139,9 @@ pub(super) enum RouterMessage {
         ends: Option<redoubt_wire::ConnectionAddresses>,
         /// The ID of the router that proxies the connection, if the client connected to another machine.
         router: Option<u16>,
+        /// Whether a proxied client runs as its router's user or as root.
+        #[serde(default)]
+        is_owner: bool,
     },
     /// Makes the instance close client connections once they are between transactions. It applies to the connections
     /// proxied by `router`, or to all connections if `router` is `None`.

@@ -5,7 +5,7 @@ use super::feed::{EventChannel, LogStreamerEvent};
 use super::link::{Request, RouterMessage};
 use super::state::{InstanceState, RestartReason};
 use crate::error::Result;
-use redoubt_wire::{ConnectionAddresses, SecretBytes};
+use redoubt_wire::{ForwardedClient, SecretBytes};
 use std::io::{self, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
@@ -35,7 +35,7 @@ pub(super) struct WriterAssignment {
 /// attached files.
 struct IncomingClient {
     files: Vec<OwnedFd>,
-    addresses: Option<ConnectionAddresses>,
+    forwarded: ForwardedClient,
     proxy_router_id: Option<u16>,
 }
 
@@ -109,8 +109,9 @@ fn dispatch_messages(
             }
             RouterMessage::StepDown => state.request_restart(RestartReason::StepDown),
             RouterMessage::Offer => state.send_to_router(&Request::Ready),
-            RouterMessage::Client { ends: addresses, router: proxy_router_id } => {
-                drop(admit.send(IncomingClient { files, addresses, proxy_router_id }))
+            RouterMessage::Client { ends: addresses, router: proxy_router_id, is_owner } => {
+                let forwarded = ForwardedClient { addresses, is_owner };
+                drop(admit.send(IncomingClient { files, forwarded, proxy_router_id }))
             }
             RouterMessage::Drain { router } => drain_connections(state, router),
             RouterMessage::Cancel { pid, secret } => {
@@ -154,12 +155,12 @@ fn drain_connections(state: &InstanceState, router: Option<u16>) {
 
 fn accept_client(
     state: &InstanceState,
-    IncomingClient { files, addresses, proxy_router_id }: IncomingClient,
+    IncomingClient { files, forwarded, proxy_router_id }: IncomingClient,
 ) {
     let mut files = files.into_iter();
     let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
     let host = host.with_router(proxy_router_id);
-    let Some(file) = files.next() else { return host.serve_accepted_socket(Ok(socket), addresses) };
+    let Some(file) = files.next() else { return host.serve_accepted_socket(Ok(socket), forwarded) };
     if let Err(error) = read_and_zero_file(file).and_then(|session| host.resume_session(socket, &session)) {
         tracing::warn!(%error, "could not resume a session of the previous writer");
     }

@@ -80,8 +80,22 @@ impl Credentials {
             }
             let (id, secret) =
                 (format!("RDBT{}", token::new_secret()[..16].to_uppercase()), token::new_secret());
-            keys.insert(id.clone(), AccessKey { role: role.into(), secret: secret.clone() });
+            keys.insert(id.clone(), AccessKey { role: role.into(), role_oid: None, secret: secret.clone() });
             Ok((id, secret))
+        })
+    }
+
+    /// Limits the keys for a role name to the role that has the name now, and is about to give it up. This does no harm
+    /// if that transaction rolls back.
+    pub(crate) fn bind_keys_to_role(&self, name: &str, oid: u32) -> Result<()> {
+        let is_unbound = |key: &AccessKey| key.role == name && key.role_oid.is_none();
+        // A role without such keys can be dropped while the metadata store is down.
+        if !self.read_for_login()?.keys.values().any(is_unbound) {
+            return Ok(());
+        }
+        self.update_record(|record| {
+            record.keys.values_mut().filter(|key| is_unbound(key)).for_each(|key| key.role_oid = Some(oid));
+            Ok(())
         })
     }
 

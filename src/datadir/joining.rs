@@ -32,6 +32,8 @@ pub(crate) struct JoinOptions {
     pub(crate) join_token: Option<String>,
     /// The address or host name at which other machines reach this one.
     pub(crate) advertise: Option<String>,
+    /// Whether all TCP clients need a password, if this is the cluster's first member.
+    pub(crate) requires_tcp_password_at_init: bool,
 }
 
 /// A member of a multi-machine cluster, as described by its `machine.json`.
@@ -239,7 +241,8 @@ impl JoinOptions {
             address: find_address(self.advertise.as_deref(), store.servers())?,
             advertise: self.advertise.clone(),
         };
-        shared_config::check_new_member_encryption(&token.open_store()?)?;
+        let rules = super::access_rules::initial_rules(self.requires_tcp_password_at_init);
+        shared_config::check_new_member_encryption(&token.open_store()?, Some(rules))?;
         let _lock = directory::begin_initialization(dir)?;
         shared_config::write_reject_all_hba_file(dir)?;
         let _no_earlier_attempt = fs::remove_dir_all(dir.join(LOCAL_COPY_FOLDER));

@@ -57,7 +57,7 @@ impl NewCluster {
             written => written?,
         };
         if redoubt_crypto::is_encryption_enabled() {
-            shared_config::check_new_member_encryption(&JoinToken::resolve(&token)?.open_store()?)?;
+            shared_config::check_new_member_encryption(&JoinToken::resolve(&token)?.open_store()?, None)?;
         }
         Ok(Some(token))
     }

@@ -32,6 +32,8 @@ pub(crate) struct ServerOptions {
     pub(crate) custom_endpoints: Vec<CustomEndpoint>,
     /// Whether a newly created directory gets `archive_mode = on`.
     pub(crate) enables_archiving_at_init: bool,
+    /// Whether a newly created directory asks all TCP clients for a password.
+    pub(crate) requires_tcp_password_at_init: bool,
     /// In a multi-machine cluster: how long a shutdown waits for sessions to end between transactions.
     pub(crate) drain_timeout: Option<Duration>,
 }

@@ -13,7 +13,7 @@ use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::VolumeGeometry;
 use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use redoubt_session::{ConfigurationFiles, FileSetting, InvalidLine};
-use redoubt_wire::{AuthRules, DEFAULT_HBA_FILE, HbaRules, IdentMaps, Tls};
+use redoubt_wire::{AuthRules, HbaRules, IdentMaps, Tls};
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -65,7 +65,11 @@ pub(crate) fn setting_value(start: &ServerOptions, name: &str) -> Result<String>
 /// Loads the settings and rules. `made` is whether the directory has been created, and so has configuration files.
 fn load_settings_and_auth_rules(start: &ServerOptions, made: bool) -> Result<(Settings, AuthRules)> {
     let settings = load_settings(start, made)?;
-    let rules = load_rules(&start.directory, &settings, load_tls(&start.directory, &settings)?, made)?;
+    let mut rules = load_rules(&start.directory, &settings, load_tls(&start.directory, &settings)?, made)?;
+    if !made {
+        let text = super::access_rules::initial_rules(start.requires_tcp_password_at_init);
+        rules.hba = HbaRules::parse(text, &start.directory).expect("the default rules are valid");
+    }
     Ok((settings, rules))
 }
 
@@ -181,7 +185,7 @@ pub(crate) fn load_tls(directory: &Path, settings: &Settings) -> Result<Option<T
     Ok(tls)
 }
 
-/// Loads the client authentication rules.
+/// Loads the client authentication rules. A directory that has not been `made` admits nobody.
 pub(crate) fn load_rules(
     directory: &Path,
     settings: &Settings,
@@ -190,7 +194,7 @@ pub(crate) fn load_rules(
 ) -> Result<AuthRules> {
     let place = |parameter| directory.join(settings.text(parameter));
     let hba = match made {
-        false => HbaRules::parse(DEFAULT_HBA_FILE, directory).expect("the default rules are valid"),
+        false => HbaRules::default(),
         true => {
             let path = directory.join("pg_hba.conf");
             HbaRules::parse(&read_file(&path)?, directory).context(path.display())?

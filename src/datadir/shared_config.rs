@@ -26,7 +26,6 @@ use redoubt_crypto::MasterKeys;
 use redoubt_io::DirectoryLock;
 use redoubt_session::AlterSystemChange;
 use redoubt_session::settings::Parameter;
-use redoubt_wire::DEFAULT_HBA_FILE;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -114,14 +113,20 @@ pub(crate) struct SharedConfig {
 }
 
 /// Fails if a new member's encryption settings differ from the cluster's. The first member to join determines the
-/// cluster's encryption, and also stores the default access rules.
-pub(crate) fn check_new_member_encryption(store: &dyn MetadataStore) -> Result<()> {
+/// cluster's encryption, and also stores its `initial_rules` of access.
+pub(crate) fn check_new_member_encryption(
+    store: &dyn MetadataStore,
+    initial_rules: Option<&str>,
+) -> Result<()> {
     let own = master_key_id_for_new_dir()?;
     let is_new = !SegmentPlacement::volume_exists(store)?;
     let record = update_record(store, |record| {
         if is_new && record.0.is_empty() {
             record.set_unless_newer(MASTER_KEY_ID_CONFIG_KEY, &own, DEFAULT_VALUE_TIMESTAMP);
-            record.set_unless_newer(HBA_FILE, DEFAULT_HBA_FILE, DEFAULT_VALUE_TIMESTAMP);
+        }
+        let is_first = is_new && record.0.len() == 1 && record.value(MASTER_KEY_ID_CONFIG_KEY) == Some(&own);
+        if let Some(rules) = initial_rules.filter(|_| is_first) {
+            record.set_unless_newer(HBA_FILE, rules, DEFAULT_VALUE_TIMESTAMP);
         }
     })?;
     match record.value(MASTER_KEY_ID_CONFIG_KEY) {
@@ -491,8 +496,7 @@ fn initialize_config_replica(
         return replica.seen.retain(|key, _| key == HBA_FILE);
     }
     for (key, value) in files.iter().filter(|file| offers(file)).flat_map(SharedFile::values) {
-        let is_default =
-            key == HBA_FILE && files::normalise_rules(&value) == files::normalise_rules(DEFAULT_HBA_FILE);
+        let is_default = key == HBA_FILE && files::are_default_rules(&value);
         replica.record.set_unless_newer(
             &key,
             &value,

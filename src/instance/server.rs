@@ -3,6 +3,8 @@
 //! Nothing is modified until the directory, the settings and the port have been found usable. Every startup error is
 //! one line.
 
+use crate::datadir::access_rules;
+use crate::datadir::credentials::Credentials;
 use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::joining::Machine;
 use crate::datadir::options::ServerOptions;
@@ -171,6 +173,14 @@ impl BoundServer {
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
         instance.set_configuration_reader(move || {
             settings::describe_configuration_files(&directory, &ident_file)
+        });
+        access_rules::lines_with_changed_meaning(&start.directory)
+            .iter()
+            .for_each(|line| tracing::warn!("{line}"));
+        let credentials = Credentials::new(&start.directory);
+        instance.set_access_key_binder(move |name, role| {
+            redoubt_session::run_blocking(|| credentials.bind_keys_to_role(name, role))
+                .map_err(|error| error.to_string())
         });
         let mut host = self.listeners.create_connection_host(instance.clone(), self.authenticator.clone());
         self.runtime.block_on(async {

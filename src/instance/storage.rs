@@ -4,7 +4,7 @@ use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::members::Cluster;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::registry::Registry;
-use crate::datadir::{copies, encryption, settings};
+use crate::datadir::{access_rules, copies, encryption, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_client::{
     MetadataStore, NodeMessageReceiver, OpenOptions, ReadOnlyVolume, SegmentPlacement, Volume,
@@ -52,6 +52,7 @@ pub(crate) fn open_embedded(
         let _stopped = directory::lock(dir, &volume)?;
         directory::upgrade_version_file(dir)?;
     } else {
+        access_rules::apply_initial_option(start)?;
         options.copies = copies::configured_copies(dir, None)?;
     }
     options.shard_options.cipher = encryption::cipher_of(dir)?;

@@ -16,7 +16,7 @@ use crate::cluster::{BoundRouter, RouterHandle};
 use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::options::ServerOptions;
-use crate::datadir::{control, process_discovery, settings};
+use crate::datadir::{access_rules, control, process_discovery, settings};
 use crate::error::{Context, Error, Result};
 use crate::instance::{dry_run, server};
 use crate::launch::supervisor_requests::SupervisorSocket;
@@ -117,7 +117,9 @@ fn lock_and_initialize(start: &ServerOptions, found: &DirectoryState) -> Result<
     let lock = match found {
         DirectoryState::HasCluster => directory::lock(directory, directory)?,
         DirectoryState::Empty | DirectoryState::Unfinished => {
-            directory::begin_server_initialization(start, ProcessMode::Processes)?
+            let lock = directory::begin_server_initialization(start, ProcessMode::Processes)?;
+            access_rules::apply_initial_option(start)?;
+            lock
         }
     };
     let cluster = match found {

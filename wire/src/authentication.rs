@@ -121,7 +121,7 @@ async fn establish_session(
         })));
     };
     assert!(input.is_empty(), "nothing that was said in the clear counts as said under encryption");
-    let (visitor, mut stream) = match Box::pin(tls.accept_session(stream, origin, is_direct)).await {
+    let (visitor, mut stream) = match Box::pin(tls.accept_session(stream, &client_info, is_direct)).await {
         Ok(accepted) => accepted,
         Err(error) => {
             tracing::info!(?origin, %error, "could not accept SSL connection");
@@ -208,8 +208,15 @@ impl LoginContext<'_> {
         } else if method.needs_password_or_token() {
             let found = self.instance.login_secret(user)?;
             match &found.md5 {
+                // A client that has no password to send would give up, and never see the error's hint.
+                _ if rule.owner_rule.is_some() && found.is_initial_superuser_without_password => {
+                    return Err(rule.explain_refusal(password_failure_error(user, found.failure_reason)));
+                }
                 Some(hash) if method == Method::Md5 => authenticate_md5(stream, input, user, hash).await?,
-                _ => self.authenticate_scram(stream, input, user, found).await?,
+                _ => self
+                    .authenticate_scram(stream, input, user, found)
+                    .await
+                    .map_err(|error| rule.explain_refusal(error))?,
             }
         }
         let mut start = self.client_info.session_start_info(packet.parameters, system_user);

@@ -19,8 +19,10 @@ pub struct ClientInfo {
     pub source: ConnectionSource,
     encryption: Option<EncryptionInfo>,
     certificate_subject: Option<DistinguishedName>,
-    /// The user id behind a Unix-domain socket.
+    /// The client's operating system user, if it runs on this machine.
     pub(crate) peer_uid: Option<u32>,
+    /// Whether the client runs as the server's operating system user or as root.
+    pub(crate) is_owner: bool,
 }
 
 /// How a client that does not use PostgreSQL's protocol, such as an HTTP client, proves its identity.
@@ -30,8 +32,9 @@ pub enum AuthProof<'a> {
     Password(&'a str),
     /// Instead of a password, the client presents the credential that it got from an earlier successful login.
     EarlierLogin(Credential),
-    /// The client signed its request with an access key of the role, which replaces any password.
-    AccessKeySignature,
+    /// The client signed its request with an access key of the role, which replaces any password. The key may be
+    /// limited to the role with this OID.
+    AccessKeySignature(Option<Oid>),
 }
 
 /// A record of how a login was authenticated. It can open further sessions only while the role, and its password or the
@@ -43,14 +46,22 @@ pub struct Credential {
     secret_digest: [u8; scram::KEY_BYTES],
 }
 
+impl Credential {
+    /// The role that logged in.
+    pub fn role(&self) -> Option<Oid> {
+        self.role
+    }
+}
+
 impl ClientInfo {
     /// Describes a client without TLS.
     pub fn without_tls(source: ConnectionSource) -> ClientInfo {
-        ClientInfo { source, encryption: None, certificate_subject: None, peer_uid: None }
+        ClientInfo { source, encryption: None, certificate_subject: None, peer_uid: None, is_owner: false }
     }
 
-    /// Describes a client that has completed the TLS handshake.
-    pub fn from_tls_connection(mut source: ConnectionSource, connection: &ServerConnection) -> ClientInfo {
+    /// Describes this client after its TLS handshake.
+    pub(crate) fn with_tls(&self, connection: &ServerConnection) -> ClientInfo {
+        let mut source = self.source;
         if let ConnectionSource::Host { uses_tls, .. } = &mut source {
             *uses_tls = true;
         }
@@ -74,7 +85,8 @@ impl ClientInfo {
                 attributes,
                 extensions,
             }),
-            peer_uid: None,
+            peer_uid: self.peer_uid,
+            is_owner: self.is_owner,
             certificate_subject: names.map(|[subject, _]| subject),
         }
     }
@@ -152,8 +164,9 @@ impl AuthRules {
             is_member_of,
         })?;
         let rule = rule.ok_or_else(|| authorization_error(format!("no pg_hba.conf entry for {whom}")))?;
-        let rule = match &rule.rds_iam_rule {
-            Some(by_token) if instance.needs_token(user)? => by_token,
+        let rule = match (&rule.owner_rule, &rule.rds_iam_rule) {
+            (Some(trusting), _) if client_info.is_owner => trusting,
+            (_, Some(by_token)) if instance.needs_token(user)? => by_token,
             _ => rule,
         };
         match rule.method {
@@ -270,7 +283,10 @@ impl AuthRules {
             AuthProof::EarlierLogin(_) | AuthProof::Password(_) if !method.needs_password_or_token() => {
                 return Ok(credential);
             }
-            AuthProof::EarlierLogin(_) | AuthProof::AccessKeySignature => {}
+            AuthProof::AccessKeySignature(Some(role)) if found.role != Some(role) => {
+                return Err(refusal("authentication", "the access key's role was dropped or renamed"));
+            }
+            AuthProof::EarlierLogin(_) | AuthProof::AccessKeySignature(_) => {}
             AuthProof::Password(given) if method == Method::Token => {
                 token::verify_token(token_secret.as_deref(), user, given)
                     .map_err(|cause| refusal("token authentication", cause))?;
@@ -284,7 +300,8 @@ impl AuthRules {
                 None => check_password(&found, method, user, given)?,
             },
         }
-        if found.has_expired && (method != Method::Ldap || matches!(proof, AuthProof::AccessKeySignature)) {
+        if found.has_expired && (method != Method::Ldap || matches!(proof, AuthProof::AccessKeySignature(_)))
+        {
             Err(refusal("authentication", "the role's VALID UNTIL has passed"))
         } else {
             Ok(credential)
@@ -293,6 +310,18 @@ impl AuthRules {
 
     fn look_up_token_secret(&self) -> Option<String> {
         self.token_secret.as_ref().and_then(redoubt_session::run_blocking)
+    }
+}
+
+impl Rule {
+    /// If this rule has the method `owner`, tells a client whose password was refused how to get one.
+    pub(crate) fn explain_refusal(&self, error: PgError) -> PgError {
+        if self.owner_rule.is_none() || error.code() != code::INVALID_PASSWORD {
+            return error;
+        }
+        error.detail("Only the server's operating system user and root may connect without a password.").hint(
+            "Connect as one of them, and set a password with ALTER ROLE ... PASSWORD or psql's \\password.",
+        )
     }
 }
 

@@ -55,7 +55,9 @@ impl ConnectionHost {
             }
             let rules = self.auth_manager.rules();
             let rule = rules.check_access(&self.instance, visitor, user, database)?;
-            let credential = rules.check_auth_proof(&self.instance, rule, user, proof)?;
+            let credential = rules
+                .check_auth_proof(&self.instance, rule, user, proof)
+                .map_err(|error| rule.explain_refusal(error))?;
             let fixed =
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
             let parameters =

@@ -3,6 +3,7 @@
 
 mod address;
 pub(crate) mod fields;
+pub(crate) mod review;
 
 use crate::ldap::LdapConfig;
 use address::AddressMatch;
@@ -87,6 +88,9 @@ pub(crate) const METHODS: [(&str, Method); 9] = [
     ("ldap", Method::Ldap),
 ];
 
+/// The method that is `trust` for the server's operating system user and for root, and `scram-sha-256` for all others.
+const OWNER_METHOD: &str = "owner";
+
 impl Method {
     /// Whether the client has to know a password or a token.
     pub(crate) fn needs_password_or_token(self) -> bool {
@@ -96,6 +100,7 @@ impl Method {
     fn parse(kind: ConnectionType, word: &str) -> Result<Method, String> {
         match (word, kind) {
             ("peer" | "ident", ConnectionType::Local) => Ok(Method::Peer),
+            (OWNER_METHOD, _) => Ok(Method::ScramSha256),
             ("peer", _) => Err("peer authentication is only supported on local sockets".into()),
             ("ident" | "gss" | "sspi" | "radius" | "pam" | "bsd", _) => {
                 Err(format!("authentication method \"{word}\" is not supported yet"))
@@ -168,6 +173,8 @@ pub(crate) struct Rule {
     /// A copy of this rule with the authentication method `token`, for roles that must log in with a token. Present
     /// only if this rule's own method asks for the role's password.
     pub rds_iam_rule: Option<Box<Rule>>,
+    /// For the method `owner`: a copy of this rule with the method `trust`, which applies to the server's owner.
+    pub owner_rule: Option<Box<Rule>>,
     options: Vec<String>,
 }
 
@@ -204,16 +211,25 @@ pub(crate) struct ConnectionRequest<'a> {
 /// The rules of a `pg_hba.conf` file. The first one that matches applies.
 #[derive(Clone, Debug, Default)]
 pub struct HbaRules {
-    rules: Vec<Rule>,
+    rules: Vec<(LineLocation, Rule)>,
 }
 
-/// The `pg_hba.conf` of a new data directory. Loopback and the local socket are trusted, and all other clients need a
-/// password.
-pub const DEFAULT_HBA_CONF: &str = "\
+/// The `pg_hba.conf` of a new data directory. All clients need a password, except the server's owner on this machine.
+pub const DEFAULT_HBA_FILE: &str = "\
+# The method owner asks for a password, unless the client runs as the server's operating system user or as root.
+# A proxy or a pooler that runs as one of them passes that right on to all of its clients.
 # TYPE  DATABASE  USER  ADDRESS       METHOD
-local   all       all                 trust
-host    all       all   127.0.0.1/32  trust
-host    all       all   ::1/128       trust
+local   all       all                 owner
+host    all       all   127.0.0.1/32  owner
+host    all       all   ::1/128       owner
+host    all       all   all           scram-sha-256
+";
+
+/// Like [`DEFAULT_HBA_FILE`], but over TCP the owner needs a password too.
+pub const TCP_PASSWORD_HBA_FILE: &str = "\
+# The method owner asks for a password, unless the client runs as the server's operating system user or as root.
+# TYPE  DATABASE  USER  ADDRESS       METHOD
+local   all       all                 owner
 host    all       all   all           scram-sha-256
 ";
 
@@ -221,8 +237,10 @@ impl HbaRules {
     /// Parses a file's text, resolving the files that it names relative to `directory`. An error is one sentence that
     /// names the line.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
-        let rules = parse_rules(text, directory)
-            .map(|(place, rule)| rule.map_err(|error| format!("{place}: {error}")));
+        let rules = parse_rules(text, directory).map(|(place, rule)| match rule {
+            Ok(rule) => Ok((place, rule)),
+            Err(error) => Err(format!("{place}: {error}")),
+        });
         Ok(HbaRules { rules: rules.collect::<Result<_, _>>()? })
     }
 
@@ -234,7 +252,7 @@ impl HbaRules {
     /// Returns the first matching rule. If there is none, the connection must be rejected.
     pub(crate) fn find_rule(&self, request: &ConnectionRequest<'_>) -> PgResult<Option<&Rule>> {
         let client_name = OnceCell::new();
-        for rule in &self.rules {
+        for (_, rule) in &self.rules {
             if rule.matches_names(request)? && rule.matches_source(request.source, &client_name)? {
                 return Ok(Some(rule));
             }
@@ -245,13 +263,13 @@ impl HbaRules {
 
 impl Rule {
     fn parse(fields: Vec<Field>, directory: &Path) -> Result<Rule, String> {
-        let rest = &mut fields.into_iter();
+        let expand = |field| fields::expand_file_references(field, directory, 0, &mut |_, _| {});
+        let rest = &mut fields.into_iter().map(expand).collect::<Result<Vec<_>, _>>()?.into_iter();
         let kind = next_word(rest, "connection type")?;
         let connection_type = lookup_keyword(&CONNECTION_TYPES, &kind)
             .ok_or_else(|| format!("invalid connection type \"{kind}\""))?;
         let mut names = |what: &str| {
-            let field = rest.next().ok_or_else(|| format!("end-of-line before {what} specification"))?;
-            let names = fields::expand_file_references(field, directory, 0)?;
+            let names = rest.next().ok_or_else(|| format!("end-of-line before {what} specification"))?;
             names
                 .into_iter()
                 .map(|token| Ok(NamePattern { pattern: token.compile_regex()?, token }))
@@ -260,11 +278,12 @@ impl Rule {
         let (databases, users) = (names("database")?, names("role")?);
         let address = match connection_type {
             ConnectionType::Local => AddressMatch::All,
-            _ => AddressMatch::parse(&next_word(rest, "IP address specification")?, || {
+            _ => AddressMatch::parse(&next_token(rest, "IP address specification")?, || {
                 next_word(rest, "netmask specification")
             })?,
         };
-        let method = Method::parse(connection_type, &next_word(rest, "authentication method")?)?;
+        let method_name = next_word(rest, "authentication method")?;
+        let method = Method::parse(connection_type, &method_name)?;
         let options: Vec<String> = rest.flatten().map(|option| option.text).collect();
         let (of_ldap, others): (Vec<_>, Vec<_>) =
             options.iter().cloned().partition(|option| option.starts_with("ldap"));
@@ -286,11 +305,14 @@ impl Rule {
             certificate_rule,
             ldap_config,
             rds_iam_rule: None,
+            owner_rule: None,
             options,
         };
         let asks_password = matches!(method, Method::ScramSha256 | Method::Md5 | Method::Password);
-        let rds_iam_rule = asks_password.then(|| Box::new(Rule { method: Method::Token, ..rule.clone() }));
-        Ok(Rule { rds_iam_rule, ..rule })
+        let with_method = |method| Box::new(Rule { method, ..rule.clone() });
+        let rds_iam_rule = asks_password.then(|| with_method(Method::Token));
+        let owner_rule = (method_name == OWNER_METHOD).then(|| with_method(Method::Trust));
+        Ok(Rule { rds_iam_rule, owner_rule, ..rule })
     }
 
     fn describe(self) -> AccessRule {
@@ -302,7 +324,11 @@ impl Rule {
             users: texts(self.users),
             address: (self.connection_type != ConnectionType::Local).then_some(address),
             netmask,
-            method: keyword_name(&METHODS, self.method),
+            method: if self.owner_rule.is_some() {
+                OWNER_METHOD
+            } else {
+                keyword_name(&METHODS, self.method)
+            },
             options: self.options,
         }
     }
@@ -325,12 +351,11 @@ impl Rule {
         }
     }
 
-    /// Whether the rule matches the request's database and user. `all` and `sameuser` are keywords even when quoted, as
-    /// in earlier releases.
+    /// Whether the rule matches the request's database and user.
     fn matches_names(&self, request: &ConnectionRequest<'_>) -> PgResult<bool> {
         let is_database = |name: &Token| match (name.text.as_str(), name.is_quoted) {
-            ("all", _) => Ok(true),
-            ("sameuser", _) => Ok(request.user == request.database),
+            ("all", false) => Ok(true),
+            ("sameuser", false) => Ok(request.user == request.database),
             ("samerole" | "samegroup", false) => (request.is_member_of)(request.database),
             // This keyword means physical replication, which is not offered to any client.
             ("replication", false) => Ok(false),
@@ -338,7 +363,7 @@ impl Rule {
         };
         let is_user = |name: &Token| match name.as_keyword().and_then(|text| text.strip_prefix('+')) {
             Some(group) => (request.is_member_of)(group),
-            None => Ok(name.text == "all" || name.text == request.user),
+            None => Ok(name.as_keyword() == Some("all") || name.text == request.user),
         };
         Ok(any_name_matches(&self.databases, request.database, is_database)?
             && any_name_matches(&self.users, request.user, is_user)?)
@@ -367,10 +392,14 @@ fn any_name_matches(
 }
 
 fn next_word(fields: &mut impl Iterator<Item = Field>, what: &str) -> Result<String, String> {
+    next_token(fields, what).map(|token| token.text)
+}
+
+fn next_token(fields: &mut impl Iterator<Item = Field>, what: &str) -> Result<Token, String> {
     match fields.next().as_deref() {
-        Some([word]) => Ok(word.text.clone()),
-        Some(_) => Err(format!("multiple values specified for {what}")),
-        None => Err(format!("end-of-line before {what}")),
+        Some([token]) => Ok(token.clone()),
+        Some([_, _, ..]) => Err(format!("multiple values specified for {what}")),
+        _ => Err(format!("end-of-line before {what}")),
     }
 }
 
@@ -399,7 +428,7 @@ mod tests {
 
     #[test]
     fn the_first_matching_hba_rule_wins() {
-        let rules = parse(DEFAULT_HBA_CONF).expect("the default file is valid");
+        let rules = parse("local all all trust\nhost all all 127.0.0.1/32 trust\nhost all all ::1/128 trust\nhost all all all scram-sha-256").expect("valid");
         let host = |address: &str| ConnectionSource::Host {
             address: address.parse().expect("an address"),
             port: 1,
@@ -442,6 +471,35 @@ mod tests {
         );
         assert_eq!(error("socket all all trust"), "line 1: invalid connection type \"socket\"");
         assert_eq!(error("local all all"), "line 1: end-of-line before authentication method");
+    }
+
+    #[test]
+    fn lines_are_read_as_in_postgresql() {
+        let source = ConnectionSource::Host {
+            address: [127, 0, 0, 1].into(),
+            port: 1,
+            uses_tls: false,
+            server_address: None,
+        };
+        for (text, user, admits) in [
+            ("# off \\\nhost all all all trust", "u", false),
+            ("# off \\\r\nhost all all all trust", "u", false),
+            ("# on \\ \nhost all all all trust", "u", true),
+            ("# on \\\\\n\nhost all all all trust", "u", true),
+            ("host all \"all\" all trust", "u", false),
+            ("host all \"all\" all trust", "all", true),
+            ("host \"all\" all all trust", "u", false),
+            ("host \"sameuser\" all all trust", "d", false),
+            ("host all all \"all\" trust", "u", false),
+            ("host all all \"samehost\" trust", "u", false),
+            ("host all a,\u{a0}u all trust", "u", false),
+            ("host all @ all trust", "@", true),
+        ] {
+            let method = parse(text).expect(text).matching_method(source, user, "d");
+            assert_eq!(method.is_some(), admits, "{text}");
+        }
+        let error = parse("host all all ::1 255.0.0.0 trust").expect_err("the families differ");
+        assert_eq!(error, "line 1: IP address and mask do not match");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Serves HTTP and HTTPS on one port, using the SQL port's certificate. Each request carries its [`ClientInfo`].
 
 use crate::listener::configure_socket;
-use crate::{AuthManager, AuthRules, ClientInfo, ConnectionAddresses, ConnectionHost};
+use crate::{AuthManager, AuthRules, ClientInfo, ConnectionHost, ForwardedClient};
 use axum::{Extension, Router};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -39,10 +39,10 @@ impl ConnectionHost {
             connection_limiter: AuthManager::new(AuthRules::default(), MAX_CONNECTIONS),
         });
         let runtime = tokio::runtime::Handle::current();
-        self.set_port_handler(port, move |socket, ends| {
+        self.set_port_handler(port, move |socket, forwarded| {
             let site = site.clone();
             runtime.spawn(async move {
-                if let Err(error) = site.serve(socket, ends).await {
+                if let Err(error) = site.serve(socket, forwarded).await {
                     tracing::debug!(%error, "an HTTP connection ended");
                 }
             });
@@ -57,26 +57,26 @@ impl HttpService {
     async fn open_stream(
         &self,
         socket: OwnedFd,
-        ends: ConnectionAddresses,
+        forwarded: ForwardedClient,
     ) -> io::Result<(ClientInfo, Box<dyn Stream>)> {
-        let ((ClientInfo { source, .. }, is_tcp), rules) =
-            (configure_socket(&socket, Some(ends))?, self.auth_manager.rules());
+        let (client, is_tcp) = configure_socket(&socket, forwarded)?;
+        let rules = self.auth_manager.rules();
         let socket: Box<dyn Stream> = match is_tcp {
             true => Box::new(TcpStream::from_std(socket.into())?),
             false => Box::new(UnixStream::from_std(socket.into())?),
         };
         let mut stream = BufReader::new(socket);
         let (Some(&TLS_HANDSHAKE_BYTE), Some(tls)) = (stream.fill_buf().await?.first(), &rules.tls) else {
-            return Ok((ClientInfo::without_tls(source), Box::new(stream)));
+            return Ok((client, Box::new(stream)));
         };
         let stream = tls.accept(stream).await?;
-        Ok((ClientInfo::from_tls_connection(source, stream.get_ref().1), Box::new(stream)))
+        Ok((client.with_tls(stream.get_ref().1), Box::new(stream)))
     }
 
-    async fn serve(&self, socket: OwnedFd, ends: ConnectionAddresses) -> io::Result<()> {
+    async fn serve(&self, socket: OwnedFd, forwarded: ForwardedClient) -> io::Result<()> {
         let visit = self.connection_limiter.register_client();
         let (visitor, stream) = tokio::select! {
-            opened = timeout(READ_TIMEOUT, self.open_stream(socket, ends)) => opened??,
+            opened = timeout(READ_TIMEOUT, self.open_stream(socket, forwarded)) => opened??,
             () = visit.wait_for_eviction() => return Ok(()),
         };
         let service = TowerToHyperService::new(self.routes.clone().layer(Extension(visitor)));

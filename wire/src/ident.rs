@@ -1,6 +1,6 @@
 //! `pg_ident.conf`: maps external user names, such as those in certificates, to roles.
 
-use crate::hba::fields::{Field, Token};
+use crate::hba::fields::{Field, Token, join_continued_lines};
 use redoubt_error::PgResult;
 use redoubt_session::LineLocation;
 use redoubt_version::Behavior;
@@ -41,6 +41,11 @@ impl IdentMaps {
                 (place, mapping.map(|mapping| mapping.map_name_user_and_role.map(|word| word.text)))
             })
             .collect()
+    }
+
+    /// Returns the lines of a file that releases up to 0.6.0 read differently, each with its present meaning.
+    pub fn lines_with_changed_meaning(text: &str, directory: &Path) -> Vec<(LineLocation, String)> {
+        crate::hba::review::mappings_with_changed_meaning(text, directory)
     }
 
     pub(crate) fn allows(&self, map: &str, name: &str, role: &RequestedRole<'_>) -> PgResult<bool> {
@@ -89,18 +94,21 @@ fn parse_mappings(
     directory: &Path,
 ) -> impl Iterator<Item = (LineLocation, Result<Mapping, String>)> {
     let records = crate::includes::read_records(text, directory, |text| {
-        (1..).zip(text.lines().map(split_words)).filter(|(_, words)| !words.is_empty()).collect()
+        let lines = join_continued_lines(text).into_iter().map(|line| (line.number, split_words(&line.text)));
+        lines.filter(|(_, words)| !words.is_empty()).collect()
     });
     records
         .into_iter()
         .map(|(place, fields)| (place, fields.and_then(|fields| Mapping::parse(fields.concat()))))
 }
 
-/// Splits a line into words. Between double quotes, spaces and `#` are part of a word.
+/// Splits a line into words. Between double quotes, spaces, `#` and a doubled quote are part of a word.
 fn split_words(line: &str) -> Vec<Field> {
     let (mut words, mut word, mut is_quoted) = (Vec::new(), Token::default(), false);
-    for c in line.chars() {
+    let mut rest = line.chars().peekable();
+    while let Some(c) = rest.next() {
         match c {
+            '"' if is_quoted && rest.next_if_eq(&'"').is_some() => word.text.push(c),
             '"' => (is_quoted, word.is_quoted) = (!is_quoted, word.is_quoted || word.text.is_empty()),
             '#' if !is_quoted => break,
             ' ' | '\t' if !is_quoted => words.push(std::mem::take(&mut word)),

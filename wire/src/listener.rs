@@ -11,6 +11,7 @@ use crate::handover::{
     switchover_error,
 };
 use crate::hba::ConnectionSource;
+use crate::local_user;
 use crate::socket::Socket;
 use crate::tls::TlsSocket;
 use crate::workers::{Spawner, Workers};
@@ -23,7 +24,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener};
 
 /// The maximum number of file descriptors that are reserved for storage and not used for connections. The server
 /// reserves a quarter of its descriptors, up to this limit. The reserve is needed because the server stops if the log
@@ -121,7 +122,7 @@ pub struct ConnectionHost {
     router_id: Option<u16>,
 }
 
-type PortHandler = Arc<dyn Fn(OwnedFd, ConnectionAddresses) + Send + Sync>;
+type PortHandler = Arc<dyn Fn(OwnedFd, ForwardedClient) + Send + Sync>;
 
 impl ConnectionHost {
     /// Sets how many short statements may run concurrently.
@@ -139,7 +140,7 @@ impl ConnectionHost {
     pub(crate) fn set_port_handler(
         &mut self,
         port: u16,
-        serve: impl Fn(OwnedFd, ConnectionAddresses) + Send + Sync + 'static,
+        serve: impl Fn(OwnedFd, ForwardedClient) + Send + Sync + 'static,
     ) {
         self.port_handlers.push((port, Arc::new(serve)));
     }
@@ -222,22 +223,18 @@ impl ConnectionHost {
         Ok(())
     }
 
-    /// Serves an accepted socket on the workers. `forwarded` has the original connection's addresses if another machine
-    /// accepted it.
-    pub fn serve_accepted_socket(
-        &self,
-        accepted: io::Result<OwnedFd>,
-        forwarded: Option<ConnectionAddresses>,
-    ) {
+    /// Serves an accepted socket on the workers. `forwarded` describes the client if another machine accepted it.
+    pub fn serve_accepted_socket(&self, accepted: io::Result<OwnedFd>, forwarded: ForwardedClient) {
         if let Some(socket) = accepted.as_ref().ok().filter(|socket| is_in_reserved_descriptor_range(socket))
         {
             return reject_connection(socket);
         }
         if !self.port_handlers.is_empty()
-            && let Some(ends) = forwarded.or_else(|| connection_addresses(accepted.as_ref().ok()?).ok()?)
+            && let Some(ends) =
+                forwarded.addresses.or_else(|| connection_addresses(accepted.as_ref().ok()?).ok()?)
             && let Some((_, serve)) = self.port_handlers.iter().find(|(port, _)| *port == ends.1.port())
         {
-            return accepted.into_iter().for_each(|socket| serve(socket, ends));
+            return accepted.into_iter().for_each(|socket| serve(socket, forwarded));
         }
         match accepted.and_then(|socket| self.register_accepted_socket(socket, forwarded)) {
             Ok((socket, visitor)) => {
@@ -259,7 +256,7 @@ impl ConnectionHost {
     fn register_accepted_socket(
         &self,
         accepted: OwnedFd,
-        forwarded: Option<ConnectionAddresses>,
+        forwarded: ForwardedClient,
     ) -> io::Result<(Socket, ClientInfo)> {
         let _context = self.spawner.enter_tokio_runtime();
         let (visitor, is_tcp) = configure_socket(&accepted, forwarded)?;
@@ -293,6 +290,16 @@ fn reject_connection(socket: &OwnedFd) {
 /// The client's and the server's address of a TCP connection.
 pub type ConnectionAddresses = (SocketAddr, SocketAddr);
 
+/// What the router of another machine has found out about a client that it accepted. The default is for a client that
+/// was not forwarded.
+#[derive(Clone, Copy, Default)]
+pub struct ForwardedClient {
+    /// The addresses of the client's connection to the router, unless that is a Unix-domain socket.
+    pub addresses: Option<ConnectionAddresses>,
+    /// The result of [`crate::is_client_the_owner`] on the router's machine.
+    pub is_owner: bool,
+}
+
 /// Returns a socket's client and server addresses, or `None` for a Unix-domain socket.
 pub fn connection_addresses(socket: &OwnedFd) -> io::Result<Option<ConnectionAddresses>> {
     let socket = socket2::SockRef::from(socket);
@@ -302,33 +309,33 @@ pub fn connection_addresses(socket: &OwnedFd) -> io::Result<Option<ConnectionAdd
 /// Sets an accepted socket's options. Returns the client's details, and whether it is a TCP socket.
 pub(crate) fn configure_socket(
     accepted: &OwnedFd,
-    forwarded: Option<ConnectionAddresses>,
+    forwarded: ForwardedClient,
 ) -> io::Result<(ClientInfo, bool)> {
     let (own, socket) = (connection_addresses(accepted)?, socket2::SockRef::from(accepted));
-    let origin =
-        own.or(forwarded).map_or(ConnectionSource::Local, |(client, server)| ConnectionSource::Host {
+    let origin = own.or(forwarded.addresses).map_or(ConnectionSource::Local, |(client, server)| {
+        ConnectionSource::Host {
             address: client.ip(),
             port: client.port(),
             uses_tls: false,
             server_address: Some(server),
-        });
+        }
+    });
     socket.set_nonblocking(true)?;
     let mut visitor = ClientInfo::without_tls(origin);
     if own.is_some() {
         socket.set_tcp_nodelay(true)?;
-    } else if !socket.local_addr()?.is_unnamed() {
-        // An unnamed socket forwards a client of another machine, so its peer is our own router. Tokio is used because
-        // rustix cannot represent the process ID 0 of a peer in another namespace.
-        let stream = UnixStream::from_std(accepted.try_clone()?.into())?;
-        visitor.peer_uid = stream.peer_cred().ok().map(|peer| peer.uid());
     }
+    visitor.peer_uid = local_user::client_uid(accepted)?;
+    visitor.is_owner = visitor.peer_uid.map_or(forwarded.is_owner, local_user::is_owner);
     Ok((visitor, own.is_some()))
 }
 
 async fn accept_tcp(listener: TcpListener, host: ConnectionHost) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => host.serve_accepted_socket(stream.into_std().map(OwnedFd::from), None),
+            Ok((stream, _)) => {
+                host.serve_accepted_socket(stream.into_std().map(OwnedFd::from), ForwardedClient::default())
+            }
             Err(error) => pause_after_accept_error(error).await,
         }
     }
@@ -337,7 +344,9 @@ async fn accept_tcp(listener: TcpListener, host: ConnectionHost) {
 async fn accept_unix(listener: UnixListener, host: ConnectionHost) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => host.serve_accepted_socket(stream.into_std().map(OwnedFd::from), None),
+            Ok((stream, _)) => {
+                host.serve_accepted_socket(stream.into_std().map(OwnedFd::from), ForwardedClient::default())
+            }
             Err(error) => pause_after_accept_error(error).await,
         }
     }

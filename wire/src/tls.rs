@@ -11,7 +11,6 @@ pub(crate) use records::SerializedTlsState;
 pub(crate) use socket::TlsSocket;
 
 use crate::credentials::ClientInfo;
-use crate::hba::ConnectionSource;
 use crate::socket::Socket;
 use movable::Handshake;
 use redoubt_version::Behavior;
@@ -115,11 +114,11 @@ impl Tls {
     pub(crate) async fn accept_session(
         &self,
         mut stream: BufReader<Socket>,
-        origin: ConnectionSource,
+        client: &ClientInfo,
         is_direct: bool,
     ) -> std::io::Result<(ClientInfo, TlsSocket)> {
         let describe = move |connection: &ServerConnection| {
-            (ClientInfo::from_tls_connection(origin, connection), connection.alpn_protocol().is_some())
+            (client.with_tls(connection), connection.alpn_protocol().is_some())
         };
         let ((visitor, has_alpn), socket) = if self.supports_handover {
             let handshake = Handshake::run(ServerConfig::clone(self.config()), &mut stream).await?;

@@ -39,8 +39,9 @@ impl PollingClient {
     pub fn connect(host: &ConnectionHost, port: u16, protocol: Protocol, setup: &[String]) -> PollingClient {
         if protocol == Protocol::Socketless {
             let visitor = ClientInfo::without_tls(ConnectionSource::Local);
-            let mut direct =
-                host.log_in(&visitor, "postgres", "", AuthProof::AccessKeySignature, &[]).expect("a session");
+            let mut direct = host
+                .log_in(&visitor, "postgres", "", AuthProof::AccessKeySignature(None), &[])
+                .expect("a session");
             setup.iter().for_each(|sql| drop(execute_direct(&mut direct, sql).expect(sql)));
             return PollingClient::new(
                 direct.session.process_id(),

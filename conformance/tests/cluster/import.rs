@@ -48,6 +48,10 @@ impl Servers {
     fn start_with(postgres: Postgres, version: &str) -> (Servers, Client, Client) {
         let settings = [version, "-cwal_level=logical", "-cwal_retrieve_retry_interval=1s"];
         let redoubt = Server::start_with(&scratch_dir("import").join("data"), unused_port(), &settings);
+        // On the way back PostgreSQL connects to Redoubt, and it may run as another operating system user.
+        fs::write(redoubt.dir.join("pg_hba.conf"), "local all all trust\nhost all all all trust\n")
+            .expect("written");
+        redoubt.psql("SELECT pg_reload_conf()");
         let (old, new) = (postgres.connect(), Client::connect(redoubt.port));
         let [source_uri, target_uri] = [postgres.target.port, redoubt.port].map(|port| uri(port, "postgres"));
         (Servers { postgres, redoubt, source_uri, target_uri }, old, new)

@@ -12,7 +12,8 @@ fn start(cluster: &Cluster, port: u16) -> Daemon {
         .replace("db.example", "127.0.0.1")
         .replace("port=5433", &format!("port={}", cluster.server.port + 1))
         .replace("port=5432", &format!("port={}", cluster.server.port))
-        .replace("dbname=shop", "dbname=postgres user=postgres");
+        .replace("dbname=shop", "dbname=postgres user=postgres password=sesame");
+    cluster.connect_writer().run("ALTER ROLE postgres PASSWORD 'sesame'");
     let file = scratch_dir("pgbouncer").join("pgbouncer.ini");
     let access =
         format!("listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n");

@@ -112,9 +112,12 @@ fn check_same_contents(publisher: &mut Client, subscriber: &mut Client) {
 fn a_postgresql_subscriber_keeps_replicating_through_failover_and_switchover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
     cluster.connect_writer().with_setup_sql(SCHEMA_SQL).run(CREATE_PUBLICATION_SQL);
+    // PostgreSQL may run as another operating system user.
+    cluster.connect_writer().run("ALTER ROLE postgres PASSWORD 'sesame'");
     let mut subscriber = postgres.connect().with_setup_sql(SCHEMA_SQL);
     run_under_load(cluster.server.port, |go_on| {
-        subscriber.run(&create_subscription_sql(cluster.server.port));
+        subscriber
+            .run(&create_subscription_sql(cluster.server.port).replace("host=", "password=sesame host="));
         wait_for(&mut subscriber, IS_INITIAL_COPY_DONE_QUERY, "t");
         cluster.connect_writer().run("BEGIN; INSERT INTO history VALUES (-2); PREPARE TRANSACTION 'kept'");
         cluster.connect_writer().run("BEGIN; INSERT INTO history VALUES (-3); PREPARE TRANSACTION 'undone'");

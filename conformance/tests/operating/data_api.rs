@@ -119,6 +119,23 @@ fn errors_name_their_cause() {
 }
 
 #[test]
+fn a_key_ends_with_its_role() {
+    let (server, app) = start_server_and_client(&[]);
+    server.psql("REVOKE ALL ON t FROM app; BEGIN; DROP ROLE app; ROLLBACK");
+    app.execute("SELECT 1").unwrap();
+    let mut earlier = app;
+    for removal in ["DROP ROLE app", "ALTER ROLE app RENAME TO former", "DROP ROLE app"] {
+        server.psql(&format!("{removal}; CREATE ROLE app LOGIN"));
+        assert_contains(&earlier.execute("SELECT 1").unwrap_err(), "role was dropped or renamed");
+        let successor = DataApiClient::new(&server, "app");
+        let transaction = successor.begin("SELECT 1");
+        assert_contains(&earlier.call("Execute", &transaction).unwrap_err(), "TransactionNotFound");
+        successor.call("CommitTransaction", &transaction).unwrap();
+        earlier = successor;
+    }
+}
+
+#[test]
 fn transactions_commit_fail_and_expire() {
     let (server, app) = start_server_and_client(&[]);
     let kept = app.begin("INSERT INTO t VALUES ('kept')");

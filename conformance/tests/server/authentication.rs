@@ -41,7 +41,7 @@ fn log_in(server: &Server, user: &str, password: &str, more: &str, sql: &str) ->
 }
 
 #[test]
-fn a_new_directory_trusts_only_local_connections() {
+fn a_new_directory_trusts_only_its_owner() {
     let server = Server::start(&scratch_dir("fresh").join("data"));
     let rules = fs::read_to_string(server.dir.join("pg_hba.conf")).expect("the rules were made");
     let lines: Vec<Vec<&str>> = rules
@@ -52,9 +52,9 @@ fn a_new_directory_trusts_only_local_connections() {
     assert_eq!(
         lines,
         [
-            vec!["local", "all", "all", "trust"],
-            vec!["host", "all", "all", "127.0.0.1/32", "trust"],
-            vec!["host", "all", "all", "::1/128", "trust"],
+            vec!["local", "all", "all", "owner"],
+            vec!["host", "all", "all", "127.0.0.1/32", "owner"],
+            vec!["host", "all", "all", "::1/128", "owner"],
             vec!["host", "all", "all", "all", "scram-sha-256"],
         ]
     );
@@ -359,7 +359,7 @@ fn every_form_of_hba_rule_is_enforced() {
     let dir = server.kill();
     let rules = r#"host all postgres all trust
         host all here samehost trust
-        host all near samenet trust # no continuation \
+        host all near samenet trust # a comment
         hostnogssenc all named LOCALHOST trust
         host all elsewhere .invalid trust
         host all +staff all trust
@@ -369,8 +369,9 @@ fn every_form_of_hba_rule_is_enforced() {
         host samerole all all trust
         host replication physical all trust
         hostgssenc all gss all trust
-        host all nobody ::1 255.255.255.255 reject
-        host all nobody 127.0.0.1 ffff:ffff:ffff:: reject
+        # continued \
+        host all boss all trust
+        host all "all" all trust
         local all all peer map=anybody"#;
     for (name, text) in [
         ("pg_hba.conf", rules),

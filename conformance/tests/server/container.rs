@@ -38,7 +38,12 @@ impl Container {
     }
 
     fn start(&self, arguments: &str, variables: &[(&str, &str)]) -> Server {
-        Server::start_from_command(self.server_command(arguments, variables), &self.data_dir, self.port)
+        Server::start_with_password(
+            self.server_command(arguments, variables),
+            &self.data_dir,
+            self.port,
+            Some("secret"),
+        )
     }
 }
 
@@ -49,6 +54,9 @@ fn the_container_initializes_its_data_directory_with_the_given_arguments() {
     let server = container.start(arguments, &[("POSTGRES_PASSWORD", "secret")]);
     assert_eq!(server.psql("SELECT rolname FROM pg_authid WHERE rolpassword IS NOT NULL"), "postgres");
     assert_eq!(server.psql("SHOW archive_mode"), "on");
+    let refused =
+        server.psql_command().args(["-w", "-cSELECT"]).env_remove("PGPASSWORD").output().expect("psql runs");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("no password supplied"), "{refused:?}");
     assert!(
         !redoubt_conformance::members::cluster_status(&container.data_dir)
             .to_string()

@@ -22,6 +22,7 @@ mod groups;
 mod handshake;
 mod huge_pages;
 mod inspect;
+mod local_access;
 mod memory;
 mod memory_limit;
 mod package;

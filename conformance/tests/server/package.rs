@@ -69,7 +69,21 @@ fn the_debian_package_works_in_a_clean_root_and_preserves_its_data() {
     let mut start = Command::new("chroot");
     start.arg(format!("--userspec={}", value("User="))).arg(&root);
     start.args(value("ExecStart=").replace("$REDOUBT_OPTIONS", &format!("-p {port}")).split(' '));
-    let server = Server::start_from_command(start, &root, port);
+    // Without a password, only the socket admits the service's user and root.
+    let socket_dir = root.join("tmp");
+    let setter = std::thread::spawn(move || {
+        let place = format!("host={} port={port} user=postgres", socket_dir.display());
+        let psql = |sql: &str, place: &str| {
+            Command::new("psql").args(["-Xw", "-c", sql, place]).output().expect("psql runs")
+        };
+        while !psql("ALTER ROLE postgres PASSWORD 'secret'", &place).status.success() {
+            std::thread::park_timeout(std::time::Duration::from_millis(50));
+        }
+        psql("SELECT", &format!("{place} host=127.0.0.1"))
+    });
+    let server = Server::start_with_password(start, &root, port, Some("secret"));
+    let refused = setter.join().expect("the password is set");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("no password supplied"), "{refused:?}");
     server.psql("CREATE TABLE t AS SELECT timestamptz '2020-06-01 12:00Z' AT TIME ZONE 'Asia/Tokyo'");
     assert_eq!(server.psql("TABLE t"), "2020-06-01 21:00:00");
     assert_eq!(server.stop(), Some(0));
@@ -103,7 +117,10 @@ fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
         command
     };
     assert!(!start("").output().expect("bash runs").status.success() && !data.exists());
-    assert_eq!(Server::start_from_command(start("it's $ecret"), &data, port).stop(), Some(0));
+    assert_eq!(
+        Server::start_with_password(start("it's $ecret"), &data, port, Some("it's $ecret")).stop(),
+        Some(0)
+    );
 
     let sample =
         fs::read_to_string(INSTALL_DIR.join("share/redoubt/postgresql.conf.sample")).expect("a sample");

@@ -134,19 +134,21 @@ fn copied_databases_survive_a_crash() {
 }
 
 #[test]
-fn reset_all_keeps_settings_that_the_role_may_not_change() {
+fn reset_all_keeps_only_audit_settings_that_the_role_may_not_change() {
     let server = Server::start(&scratch_dir("databases-reset").join("data"));
     server.psql(
         "CREATE ROLE visitor LOGIN; ALTER ROLE visitor SET log_statement = ddl;
-         GRANT SET ON PARAMETER session_replication_role TO visitor;
-         CREATE PROCEDURE confine() SECURITY DEFINER LANGUAGE sql AS 'SET temp_file_limit = 64'",
+         GRANT SET ON PARAMETER pgaudit.log_rows TO visitor;
+         CREATE PROCEDURE confine() SECURITY DEFINER LANGUAGE sql AS 'SET temp_file_limit = 64;
+         SET session_replication_role = replica; SET lo_compat_privileges = on; SET pgaudit.log = ddl; SET log_statement = mod'",
     );
     for reset in ["RESET ALL", "DISCARD ALL"] {
         let mut psql = server.psql_command();
-        psql.args(["-Atq", "-Uvisitor", "-cCALL confine()", "-cSET session_replication_role = replica"]);
+        psql.args(["-Atq", "-Uvisitor", "-cCALL confine()", "-cSET pgaudit.log_rows = on"]);
         psql.args(["-c", reset, "-cSHOW temp_file_limit", "-cSHOW log_statement"]);
+        psql.args(["-cSHOW pgaudit.log", "-cSHOW pgaudit.log_rows", "-cSHOW lo_compat_privileges"]);
         let output = psql.args(["-c", "SHOW session_replication_role"]).output().expect("psql runs");
         assert_eq!(String::from_utf8_lossy(&output.stderr), "");
-        assert_eq!(String::from_utf8_lossy(&output.stdout), "64kB\nddl\norigin\n", "{reset}");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "-1\nmod\nddl\noff\noff\norigin\n", "{reset}");
     }
 }

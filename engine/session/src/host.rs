@@ -103,6 +103,10 @@ impl ConnectionCallbacks for Session {
         self.instance.before_subscription_change(subscription, stops_worker);
     }
 
+    fn before_role_name_is_freed(&self, name: &str, role: Oid) -> PgResult<()> {
+        self.instance.bind_access_keys(name, role)
+    }
+
     fn has_cursors(&self) -> bool {
         !self.cursors.borrow().is_empty()
     }

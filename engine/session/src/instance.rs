@@ -86,6 +86,7 @@ pub struct Instance {
     read_config_files: Mutex<Option<ReadConfigFilesFn>>,
     pub(crate) archiver: OnceLock<Box<dyn ArchiveControl>>,
     persist_settings_fn: Mutex<Option<PersistSettingsFn>>,
+    pub(crate) bind_access_keys_fn: std::sync::OnceLock<crate::login::BindAccessKeysFn>,
     /// The parameters whose values in the configuration files only take effect after a restart.
     settings_pending_restart: Mutex<Vec<&'static str>>,
 }
@@ -202,6 +203,7 @@ impl Instance {
             read_config_files: Mutex::new(None),
             archiver: OnceLock::new(),
             persist_settings_fn: Mutex::new(None),
+            bind_access_keys_fn: std::sync::OnceLock::new(),
             settings_pending_restart: Mutex::default(),
         })
     }

@@ -15,6 +15,9 @@ use std::sync::Arc;
 
 /// The OID of `template1`, through which the shared catalogs are read before the session's own database is known.
 const TEMPLATE1_OID: Oid = 1;
+const BOOTSTRAP_SUPERUSER: Oid = 10;
+
+pub(crate) type BindAccessKeysFn = Box<dyn Fn(&str, Oid) -> Result<(), String> + Send + Sync>;
 
 /// The user and database information found at login.
 pub(crate) struct LoginInfo {
@@ -246,6 +249,8 @@ pub struct LoginSecret {
     pub role: Option<Oid>,
     /// Whether the role's VALID UNTIL time has passed.
     pub has_expired: bool,
+    /// Whether the role is the one that the cluster was created with, and has no password.
+    pub is_initial_superuser_without_password: bool,
 }
 
 impl Instance {
@@ -276,6 +281,8 @@ impl Instance {
                 .map(str::to_owned),
             role: role.as_ref().map(|role| role.oid),
             has_expired,
+            is_initial_superuser_without_password: stored.is_none()
+                && role.as_ref().is_some_and(|role| role.oid == BOOTSTRAP_SUPERUSER),
         })
     }
 
@@ -305,6 +312,26 @@ impl Instance {
                 (Some(user), Some(iam)) if !user.rolsuper => catalog.may_act_as_role(user.oid, iam),
                 _ => Ok(false),
             }
+        })
+    }
+
+    /// Sets the callback that limits the access keys for a role name to one role. It is called before that role gives
+    /// up the name.
+    pub fn set_access_key_binder(
+        &self,
+        bind: impl Fn(&str, Oid) -> Result<(), String> + Send + Sync + 'static,
+    ) {
+        self.bind_access_keys_fn.get_or_init(|| Box::new(bind));
+    }
+
+    pub(crate) fn bind_access_keys(&self, name: &str, role: Oid) -> PgResult<()> {
+        let Some(bind) = self.bind_access_keys_fn.get() else { return Ok(()) };
+        bind(name, role).map_err(|reason| {
+            PgError::new(
+                code::IO_ERROR,
+                format!("could not end the access keys of role \"{name}\": {reason}"),
+            )
+            .hint("To lock the role out meanwhile, use ALTER ROLE ... NOLOGIN.")
         })
     }
 

@@ -59,14 +59,14 @@ impl Session {
         Ok(is_unloaded || self.tx().is_superuser_for_parameter(name)?)
     }
 
-    /// Executes RESET ALL. It skips the settings that the session could not reset by name, such as auditing enabled by
-    /// a login trigger.
+    /// Executes RESET ALL. It skips the audit settings that the session could not reset by name, because a login
+    /// trigger may have set them.
     pub(crate) fn reset_all_settings(&self) -> PgResult<()> {
         // A session that logged in as a superuser could switch back to its login role and reset anything.
         let may_reset_any = self.info.is_login_superuser && self.tx().security_definer_nesting_depth() == 0;
         let changed = self.settings.borrow().changed_superuser_parameters();
         let mut kept = Vec::new();
-        for parameter in changed {
+        for parameter in changed.into_iter().filter(|parameter| is_audit_setting(*parameter)) {
             if !may_reset_any && !self.may_set_privileged_parameter(parameter.definition().name)? {
                 kept.push(parameter);
             }
@@ -142,4 +142,9 @@ impl Session {
         }
         instance.alter_system(&AlterSystemChange::Set(name, &value))
     }
+}
+
+/// Whether a parameter decides which of a session's statements the log records.
+fn is_audit_setting(parameter: Parameter) -> bool {
+    parameter == Parameter::LogStatement || parameter.definition().name.starts_with("pgaudit.")
 }

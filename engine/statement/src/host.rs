@@ -34,6 +34,8 @@ pub trait ConnectionCallbacks {
     fn remote_server_connections(&self) -> &dyn Any;
     /// Called before a subscription is created, altered or dropped.
     fn before_subscription_change(&self, subscription: Oid, stops_worker: bool);
+    /// Called before a role gives up its name, by DROP ROLE or by a rename.
+    fn before_role_name_is_freed(&self, name: &str, role: Oid) -> PgResult<()>;
     /// Whether any cursor is open.
     fn has_cursors(&self) -> bool;
     /// Whether `pg_stat_statements` counts the statements of routines.

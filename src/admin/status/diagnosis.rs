@@ -1,5 +1,7 @@
 //! Interprets a cluster's status: an overall verdict, and a list of problems with their remedies.
 
+mod access_rules;
+
 use super::{Status, TopologyKind};
 use crate::admin::nodes::RegisteredMember;
 use crate::admin::process_control;
@@ -93,6 +95,7 @@ impl Diagnosis {
         let mut findings = DiagnosisBuilder::new(dir, topology);
         findings.check_all(&status, running);
         findings.check_damage(&mut status);
+        findings.check_access_rules();
         let (last, pending_restart) = (LastStart::read(dir), status.settings_pending_restart(dir));
         last.iter().for_each(|last| findings.check_omitted_start_options(last));
         if !pending_restart.is_empty() {

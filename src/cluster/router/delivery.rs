@@ -41,6 +41,9 @@ pub(super) enum RouterCall {
         ends: Option<ConnectionAddresses>,
         /// The ID of the calling router. Release 0.4.0 does not send it.
         router: Option<u16>,
+        /// Whether the client runs as the calling router's user or as root. Releases up to 0.6.0 do not send it.
+        #[serde(default)]
+        is_owner: bool,
     },
     Cancel {
         run: u64,
@@ -98,9 +101,9 @@ impl Router {
             }
             RouterCall::Tasks(run) => self.send_to(run, &RouterMessage::Tasks, files),
             RouterCall::Warm(run) => self.send_to(run, &RouterMessage::Warm, files),
-            RouterCall::Client { run, ends, router } => {
+            RouterCall::Client { run, ends, router, is_owner } => {
                 self.is_instance_serving(run)
-                    && self.send_to(run, &RouterMessage::Client { ends, router }, files)
+                    && self.send_to(run, &RouterMessage::Client { ends, router, is_owner }, files)
             }
             RouterCall::Cancel { run, pid, secret } => {
                 self.send_to(run, &RouterMessage::Cancel { pid, secret }, &[])
@@ -215,9 +218,10 @@ impl Router {
                 if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&files[0])) {
                     tracing::warn!(%error, "could not enable TCP keepalives");
                 }
+                let is_owner = is_new && peers.is_client_the_owner(&files[0]);
                 let on_failure = FailureNoticeRecipient::Client { address: at, since_ms: waiting_since_ms };
                 let parcel = OutgoingCall {
-                    call: RouterCall::Client { run: to.run, ends, router: Some(self.id) },
+                    call: RouterCall::Client { run: to.run, ends, router: Some(self.id), is_owner },
                     files,
                     failure_recipient: on_failure,
                 };
@@ -238,7 +242,10 @@ impl Router {
                     && client.assigned_instance == id
                     && local
                         .link
-                        .send(&RouterMessage::Client { ends: None, router: None }, &client.files)
+                        .send(
+                            &RouterMessage::Client { ends: None, router: None, is_owner: false },
+                            &client.files,
+                        )
                         .is_ok();
                 room -= usize::from(is_taken);
                 !is_taken

@@ -202,6 +202,13 @@ impl Peers {
         self.peer_suspended_sockets.lock().retain(|_, (_, since)| since.elapsed() < RESUME_TIMEOUT);
     }
 
+    /// Whether a client that is about to be proxied runs as this process's user or as root. The other machine cannot
+    /// find that out.
+    pub(super) fn is_client_the_owner(&self, socket: &OwnedFd) -> bool {
+        let _context = self.runtime.enter();
+        redoubt_wire::is_client_the_owner(socket)
+    }
+
     /// Sets the gossip that is sent to the other routers from now on.
     pub(super) fn publish_gossip(&self, gossip: RouterGossipMessage) {
         self.gossip.send_if_modified(|last| {

@@ -4,7 +4,7 @@
 use crate::datadir::config::{self, AUTO_FILE, Assignment};
 use crate::datadir::directory;
 use crate::error::{Context, Result};
-use redoubt_wire::{HbaRules, IdentMaps};
+use redoubt_wire::{DEFAULT_HBA_FILE, HbaRules, IdentMaps, TCP_PASSWORD_HBA_FILE};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -56,8 +56,17 @@ pub(super) fn setting_key(file: &str, name: &str) -> Option<String> {
 
 /// Returns access rules without comment lines and with normalised whitespace.
 pub(super) fn normalise_rules(text: &str) -> String {
+    let text = text.replace("\\\n", "");
     let rules = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     rules.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>().join("; ")
+}
+
+/// Whether these are the access rules that a directory was created with, by this release or an earlier one.
+pub(super) fn are_default_rules(text: &str) -> bool {
+    const TRUSTING_RULES: &str = "local all all trust\nhost all all 127.0.0.1/32 trust\nhost all all ::1/128 trust\nhost all all all scram-sha-256";
+    [TRUSTING_RULES, DEFAULT_HBA_FILE, TCP_PASSWORD_HBA_FILE]
+        .map(normalise_rules)
+        .contains(&normalise_rules(text))
 }
 
 /// Truncates each rule at its LDAP bind password, for display in the status and the log.

@@ -1,5 +1,6 @@
 //! The address field of a rule.
 
+use super::fields::Token;
 use std::cell::OnceCell;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -20,9 +21,10 @@ pub(super) enum AddressMatch {
 impl AddressMatch {
     /// Parses an address field. `next_word` supplies the mask for an address that has no prefix length.
     pub(super) fn parse(
-        word: &str,
+        token: &Token,
         next_word: impl FnOnce() -> Result<String, String>,
     ) -> Result<Self, String> {
+        let word = token.text.as_str();
         if let Some((address, bits)) = word.split_once('/') {
             let address = address.parse().map_err(|_| format!("invalid IP address \"{address}\""))?;
             let mask = match (address, bits.parse::<u32>()) {
@@ -33,21 +35,17 @@ impl AddressMatch {
             };
             return Ok(Self::Network { address, mask });
         }
-        Ok(match (word, word.parse::<IpAddr>()) {
-            ("all", _) => Self::All,
-            ("samehost", _) => Self::SameHost,
-            ("samenet", _) => Self::SameNet,
+        Ok(match (token.as_keyword(), word.parse::<IpAddr>()) {
+            (Some("all"), _) => Self::All,
+            (Some("samehost"), _) => Self::SameHost,
+            (Some("samenet"), _) => Self::SameNet,
             (_, Err(_)) => Self::Name(word.into()),
             (_, Ok(address)) => {
                 let mask = next_word()?;
                 let mask: IpAddr = mask.parse().map_err(|_| format!("invalid IP mask \"{mask}\""))?;
-                // PostgreSQL rejects a mask of the other address family. Earlier releases used its prefix length, so
-                // this does too.
-                let mask = match (address, mask) {
-                    (IpAddr::V6(_), IpAddr::V4(mask)) => prefix_mask(address, mask.to_bits().leading_ones()),
-                    (IpAddr::V4(_), IpAddr::V6(mask)) => prefix_mask(address, mask.to_bits().leading_ones()),
-                    _ => mask,
-                };
+                if address.is_ipv4() != mask.is_ipv4() {
+                    return Err("IP address and mask do not match".into());
+                }
                 Self::Network { address, mask }
             }
         })

@@ -29,30 +29,60 @@ impl Token {
     }
 }
 
-/// Splits a file's text into records (logical lines). Returns each record's first line number and its fields.
-pub(super) fn tokenize_records(text: &str) -> Vec<(i32, Vec<Field>)> {
-    let (mut records, mut lines) = (Vec::new(), (1..).zip(text.lines()));
-    while let Some((number, first)) = lines.next() {
-        let mut line = first.to_owned();
-        while without_comment(&line).len() == line.len() && line.ends_with('\\') {
-            line.pop();
-            line.extend(lines.next().map(|(_, next)| next));
-        }
-        records.push((number, split_fields(without_comment(&line))));
-    }
-    records.retain(|(_, fields)| !fields.is_empty());
-    records
+/// One or more lines of a file, each but the last of which ends in a backslash.
+#[derive(Default)]
+pub(crate) struct JoinedLine {
+    /// The number of the first line.
+    pub number: i32,
+    pub text: String,
+    /// The numbers of the lines that continue a comment, and would not be a comment or blank by themselves.
+    pub commented_lines: Vec<i32>,
 }
 
-/// Replaces each `@file` by the tokens in that file.
+/// Joins each line that ends in a backslash with the next, also within quotes or a comment.
+pub(crate) fn join_continued_lines(text: &str) -> Vec<JoinedLine> {
+    let mut joined = Vec::new();
+    let mut unfinished = None;
+    for (number, line) in (1..).zip(text.lines()) {
+        let mut whole = unfinished.take().unwrap_or(JoinedLine { number, ..JoinedLine::default() });
+        let line = line.trim_end_matches('\r');
+        let continued = line.strip_suffix('\\');
+        let line = continued.unwrap_or(line);
+        if without_comment(&whole.text) != whole.text && !without_comment(line).chars().all(is_blank) {
+            whole.commented_lines.push(number);
+        }
+        whole.text += line;
+        match continued {
+            Some(_) => unfinished = Some(whole),
+            None => joined.push(whole),
+        }
+    }
+    joined.extend(unfinished);
+    joined
+}
+
+/// Splits a file's text into records (logical lines). Returns each record's first line number and its fields.
+pub(crate) fn tokenize_records(text: &str) -> Vec<(i32, Vec<Field>)> {
+    let lines = join_continued_lines(text).into_iter();
+    let records = lines.map(|line| (line.number, split_fields(without_comment(&line.text))));
+    records.filter(|(_, fields)| !fields.is_empty()).collect()
+}
+
+pub(super) fn is_blank(c: char) -> bool {
+    matches!(c, ' ' | '\t' | '\r')
+}
+
+/// Replaces each `@file` by the tokens in that file. `inspect_file` gets the name and the text of each file.
 pub(super) fn expand_file_references(
     tokens: Vec<Token>,
     directory: &Path,
     depth: u32,
+    inspect_file: &mut dyn FnMut(&str, &str),
 ) -> Result<Vec<Token>, String> {
     let mut expanded = Vec::new();
     for token in tokens {
-        let Some(name) = token.as_keyword().and_then(|text| text.strip_prefix('@')) else {
+        let name = token.as_keyword().and_then(|text| text.strip_prefix('@'));
+        let Some(name) = name.filter(|name| !name.is_empty()) else {
             expanded.push(token);
             continue;
         };
@@ -62,8 +92,14 @@ pub(super) fn expand_file_references(
         let path = directory.join(name);
         let text = std::fs::read_to_string(&path)
             .map_err(|error| format!("could not open secondary authentication file \"@{name}\": {error}"))?;
+        inspect_file(name, &text);
         let inner = tokenize_records(&text).into_iter().flat_map(|(_, fields)| fields.concat()).collect();
-        expanded.extend(expand_file_references(inner, path.parent().unwrap_or(directory), depth + 1)?);
+        expanded.extend(expand_file_references(
+            inner,
+            path.parent().unwrap_or(directory),
+            depth + 1,
+            inspect_file,
+        )?);
     }
     Ok(expanded)
 }
@@ -78,7 +114,7 @@ fn without_comment(line: &str) -> &str {
 }
 
 fn split_fields(line: &str) -> Vec<Field> {
-    let is_separator = |c: &char| c.is_whitespace() || *c == ',';
+    let is_separator = |c: &char| is_blank(*c) || *c == ',';
     let (mut fields, mut field, mut rest) = (Vec::new(), Field::new(), line.chars().peekable());
     while let Some(&first) = rest.peek() {
         if rest.next_if(is_separator).is_some() {

@@ -36,6 +36,26 @@ fn switch_over(site: &LoopbackCluster) {
 }
 
 #[test]
+fn a_router_tells_another_machine_whether_its_client_is_the_owner() {
+    let mut site = LoopbackCluster::new();
+    let _metric = start_etcd_and_members(&mut site);
+    add_reader(&mut site);
+    let log_in = |user: &str| {
+        let psql = format!(
+            "psql -XAtw -h 127.0.0.1 -p {} -U postgres -c 'SHOW transaction_read_only'",
+            site.port(2)
+        );
+        site.run_shell(&format!("cd /; {user} {psql}"))
+    };
+    assert_eq!(log_in("").as_deref(), Ok("off"));
+    let other_user = "setpriv --reuid 1 --regid 1 --clear-groups";
+    if site.run_shell(&format!("{other_user} true")).is_err() {
+        return redoubt_conformance::report_skipped("clients of other users", "changing the user needs root");
+    }
+    assert_fails_with(log_in(other_user), "password authentication failed");
+}
+
+#[test]
 fn a_full_etcd_is_reported_and_the_writer_keeps_running() {
     let mut site = LoopbackCluster::new();
     let wait_for_metric = start_etcd_and_members(&mut site);

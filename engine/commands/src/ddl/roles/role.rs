@@ -265,6 +265,7 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
         }
         rds_roles::check_may_remove_rds_role(&scope, row.oid)?;
         role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
+        tx.host.before_role_name_is_freed(&row.rolname, row.oid)?;
         let scope = StatementScope::current(tx)?;
         if !Behavior::MembershipsByGrantor.is_enabled() {
             Ddl::new(scope.store(), &scope.search_path).drop_role(row.oid)?;
@@ -302,6 +303,7 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
     rds_roles::check_may_remove_rds_role(scope, row.oid)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.rename_role(row.oid, new_name)?;
+    scope.tx.host.before_role_name_is_freed(name, row.oid)?;
     // An MD5 password hash is salted with the role's name.
     if row.rolpassword.as_deref().is_some_and(crate::scram::is_md5_hash) {
         ddl.change_role(row.oid, |row| row.rolpassword = None)?;
