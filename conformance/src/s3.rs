@@ -34,6 +34,8 @@ pub enum ProxyMode {
     DelayMatching(&'static str, u64),
     /// Connections are closed without a response.
     Down,
+    /// A multipart upload is completed, but the response says that it does not exist, as after a lost response.
+    ForgetCompletedUploads,
     /// Requests never get a response.
     Unresponsive,
     /// Uploads fail with this HTTP status.
@@ -289,6 +291,10 @@ fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> 
     server.write_all(&[head.replacen("\r\n", "\r\nConnection: close\r\n", 1).as_bytes(), &body].concat())?;
     match link {
         ProxyMode::TruncateUploads if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
+        ProxyMode::ForgetCompletedUploads if request.starts_with("POST") && request.contains("uploadId=") => {
+            io::copy(&mut server, &mut io::sink())?;
+            write!(client, "HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n").map(|()| 0)
+        }
         ProxyMode::DropUploadResponses if is_upload => io::copy(&mut server, &mut io::sink()),
         ProxyMode::CountTraffic(_) => forward_and_count(server, client, body.len(), &mut state()),
         ProxyMode::TruncateResponses => io::copy(&mut server.take(4096), &mut client),

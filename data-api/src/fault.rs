@@ -45,7 +45,7 @@ impl ApiError {
 impl From<PgError> for ApiError {
     fn from(error: PgError) -> ApiError {
         let report = error.fields();
-        if report.source.routine() == UNSUPPORTED_RESULT_ROUTINE {
+        if report.source.routine() == Some(UNSUPPORTED_RESULT_ROUTINE) {
             return ApiErrorKind::UnsupportedResult.with_message(error.message());
         }
         let kind =

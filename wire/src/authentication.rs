@@ -7,6 +7,7 @@ use crate::encode::{put_error_fields, write_message};
 use crate::frame::protocol_violation;
 use crate::handover::{HandoverHandle, Transport};
 use crate::hba::{ConnectionSource, Method, Rule};
+use crate::login_log::LoginLog;
 use crate::sasl::{SCRAM_MECHANISM, SCRAM_PLUS_MECHANISM, ScramExchange, ScramResponse, ScramSecret};
 use crate::socket::Socket;
 use crate::startup::{
@@ -58,11 +59,10 @@ pub(crate) async fn serve(
 ) {
     let origin = client_info.source;
     let limit = Duration::from_secs(instance.authentication_timeout_s());
-    let logged_id = instance.log_connection_received(origin.client_address());
     let rules = gate.rules();
     let visit = gate.register_client();
     let entered = tokio::select! {
-        entered = tokio::time::timeout(limit, establish_session(socket.clone(), client_info, logged_id, &instance, &rules)) => entered,
+        entered = tokio::time::timeout(limit, establish_session(socket.clone(), client_info, &instance, &rules)) => entered,
         () = visit.wait_for_eviction() => {
             tracing::warn!(?origin, "closed an unauthenticated connection to make room for new ones");
             return;
@@ -93,11 +93,12 @@ impl<S: Transport> AuthenticatedClient<S> {
 async fn establish_session(
     stream: Socket,
     client_info: ClientInfo,
-    logged_process_id: Option<i32>,
     instance: &Arc<Instance>,
     rules: &AuthRules,
 ) -> Option<EstablishedClient> {
     let origin = client_info.source;
+    let log = LoginLog::new(instance, origin);
+    log.connection.log_receipt();
     let mut input = BytesMut::with_capacity(8192);
     // TLS is offered only on TCP connections.
     let offered = rules.tls.as_ref().filter(|_| matches!(origin, ConnectionSource::Host { .. }));
@@ -112,8 +113,8 @@ async fn establish_session(
         read_initial_request(&mut stream, &mut input, encryption).await
     };
     let (Ok(InitialRequest::StartTls), Some(tls)) = (&opening, offered) else {
-        let door = LoginContext { client_info, logged_process_id, instance, rules, tls: None };
-        let session = door.handle_request(&mut stream, &mut input, opening).await?;
+        let door = LoginContext { client_info, instance, rules, tls: None };
+        let session = door.handle_request(&mut stream, &mut input, opening, log).await?;
         return Some(EstablishedClient::Plain(Box::new(AuthenticatedClient {
             stream: stream.into_inner(),
             input,
@@ -129,47 +130,47 @@ async fn establish_session(
         }
     };
     let opening = read_initial_request(&mut stream, &mut input, TlsAvailability::AlreadyActive).await;
-    let door = LoginContext { client_info: visitor, logged_process_id, instance, rules, tls: Some(tls) };
-    let session = door.handle_request(&mut stream, &mut input, opening).await?;
+    let door = LoginContext { client_info: visitor, instance, rules, tls: Some(tls) };
+    let session = door.handle_request(&mut stream, &mut input, opening, log).await?;
     Some(EstablishedClient::Encrypted(Box::new(AuthenticatedClient { stream, input, session })))
 }
 
 /// The state of a connection between its startup packet and the start of its session.
 struct LoginContext<'a> {
     client_info: ClientInfo,
-    logged_process_id: Option<i32>,
     instance: &'a Arc<Instance>,
     rules: &'a AuthRules,
     tls: Option<&'a Tls>,
 }
 
-impl LoginContext<'_> {
+impl<'a> LoginContext<'a> {
     /// Handles the connection's initial request. Returns a session if one was requested and authentication succeeded.
     async fn handle_request<S>(
         self,
         stream: &mut S,
         input: &mut BytesMut,
         request: PgResult<InitialRequest>,
+        mut log: LoginLog<'a>,
     ) -> Option<Session>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (instance, logged_id, peer) =
-            (self.instance, self.logged_process_id, self.client_info.source.client_address());
         let entered = match request {
             Ok(InitialRequest::Disconnected | InitialRequest::StartTls) => return None,
             Ok(InitialRequest::Cancel { pid, secret }) => {
                 self.instance.cancel(pid, secret);
                 return None;
             }
-            Ok(InitialRequest::Start(packet)) => self.authenticate_and_start(stream, input, packet).await,
+            Ok(InitialRequest::Start(packet)) => {
+                self.authenticate_and_start(stream, input, packet, &mut log).await
+            }
             Err(error) => Err(error),
         };
         match entered {
             Ok(session) => Some(session),
             Err(error) => {
                 if error.code() != code::CONNECTION_FAILURE {
-                    instance.log(logged_id, peer, &error.clone().with_severity(Severity::Fatal));
+                    log.log_failure(&error);
                 }
                 reject_client(stream, &error).await;
                 None
@@ -182,6 +183,7 @@ impl LoginContext<'_> {
         stream: &mut S,
         input: &mut BytesMut,
         mut packet: StartupPacket,
+        log: &mut LoginLog<'a>,
     ) -> PgResult<Session>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -189,7 +191,7 @@ impl LoginContext<'_> {
         if let Some(answer) = packet.negotiate_version() {
             stream.write_all(&answer).await.map_err(connection_lost)?;
         }
-        let rule = self.matching_rule(&packet)?;
+        let rule = self.matching_rule(&packet, log)?;
         let method = rule.method;
         let user = packet.get("user").unwrap_or_default();
         let mut system_user = self.client_info.system_user(method, user);
@@ -210,7 +212,7 @@ impl LoginContext<'_> {
             match &found.md5 {
                 // A client that has no password to send would give up, and never see the error's hint.
                 _ if rule.owner_rule.is_some() && found.is_initial_superuser_without_password => {
-                    return Err(rule.explain_refusal(password_failure_error(user, found.failure_reason)));
+                    return Err(rule.explain_refusal(password_failure_error(user)));
                 }
                 Some(hash) if method == Method::Md5 => authenticate_md5(stream, input, user, hash).await?,
                 _ => self
@@ -219,8 +221,9 @@ impl LoginContext<'_> {
                     .map_err(|error| rule.explain_refusal(error))?,
             }
         }
+        log.log_success(system_user.as_deref());
         let mut start = self.client_info.session_start_info(packet.parameters, system_user);
-        start.logged_pid = self.logged_process_id;
+        log.connection.continue_in(&mut start);
         let mut session = Session::start(self.instance, start)?;
         if packet.minor_version >= LONG_CANCEL_KEY_MINOR_VERSION {
             session.use_long_cancel_secret()?;
@@ -229,12 +232,12 @@ impl LoginContext<'_> {
     }
 
     /// Returns the `pg_hba.conf` rule that matches the connection.
-    fn matching_rule(&self, packet: &StartupPacket) -> PgResult<&Rule> {
+    fn matching_rule(&self, packet: &StartupPacket, log: &mut LoginLog<'a>) -> PgResult<&'a Rule> {
         let user = packet.get("user").filter(|user| !user.is_empty()).ok_or_else(|| {
             authorization_error("no PostgreSQL user name specified in startup packet".into())
         })?;
         let database = packet.get("database").filter(|name| !name.is_empty()).unwrap_or(user);
-        self.rules.check_access(self.instance, &self.client_info, user, database)
+        self.rules.check_access(self.instance, &self.client_info, user, database, log)
     }
 
     /// Authenticates the client with SCRAM.
@@ -276,7 +279,7 @@ impl LoginContext<'_> {
                 ScramResponse::Success(text) => {
                     return send_auth_request(stream, AUTH_REQ_SASL_FIN, text.as_bytes()).await;
                 }
-                ScramResponse::Failure => return Err(password_failure_error(user, found.failure_reason)),
+                ScramResponse::Failure => return Err(password_failure_error(user)),
             }
             said = read_response(stream, input).await?;
         }
@@ -297,17 +300,14 @@ where
     if crate::token::secrets_match(expected.as_bytes(), &said) {
         Ok(())
     } else {
-        Err(password_failure_error(user, None))
+        Err(password_failure_error(user))
     }
 }
 
-/// Logs the reason why password authentication failed, and returns a generic error, because the client must not learn
-/// the reason.
-pub(crate) fn password_failure_error(user: &str, reason: Option<&str>) -> PgError {
-    let reason = reason.unwrap_or("the SCRAM proof does not match the password");
-    tracing::warn!(user, reason, "password authentication failed");
+/// Returns the error for a wrong password. It is the same for every reason, which only the log has.
+pub(crate) fn password_failure_error(user: &str) -> PgError {
     let message = format!("password authentication failed for user \"{user}\"");
-    PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message).routine("auth_failed")
+    PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message)
 }
 
 /// Sends the error and closes the stream. It does not matter if the client has already disconnected.

@@ -459,7 +459,7 @@ impl<S: Transport> Connection<S> {
     async fn send_fatal_error(&mut self, error: &PgError) {
         if error.code() == code::CONNECTION_FAILURE {
             tracing::debug!(%error, "connection ended");
-            return;
+            return self.session.log_lost_connection();
         }
         let fatal = error.clone().with_severity(Severity::Fatal);
         self.session.log(&fatal, "");

@@ -2,8 +2,9 @@
 
 use crate::auth_gate::AuthRules;
 use crate::certificate::{DistinguishedName, serial_number, subject_and_issuer};
-use crate::hba::{CertificateRule, ConnectionRequest, ConnectionSource, METHODS, Method, Rule};
+use crate::hba::{CertificateRule, ConnectionRequest, ConnectionSource, Method, Rule};
 use crate::ident::RequestedRole;
+use crate::login_log::LoginLog;
 use crate::tls::version_and_cipher;
 use crate::token;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -113,7 +114,7 @@ impl ClientInfo {
                 user.into()
             }
         };
-        METHODS.iter().find(|(_, known)| *known == method).map(|(name, _)| format!("{name}:{identity}"))
+        Some(format!("{}:{identity}", method.name()))
     }
 
     pub(crate) fn session_start_info(
@@ -137,6 +138,7 @@ impl ClientInfo {
             ignores_role_setting: false,
             is_background: false,
             logged_pid: None,
+            logged_lines: 0,
         }
     }
 }
@@ -144,13 +146,15 @@ impl ClientInfo {
 impl AuthRules {
     /// Finds the matching `pg_hba.conf` rule, and checks the client's certificate against it. Returns the rule, which
     /// determines the remaining authentication.
-    pub(crate) fn check_access(
-        &self,
+    pub(crate) fn check_access<'a>(
+        &'a self,
         instance: &Instance,
         client_info: &ClientInfo,
         user: &str,
         database: &str,
-    ) -> PgResult<&Rule> {
+        log: &mut LoginLog<'a>,
+    ) -> PgResult<&'a Rule> {
+        log.set_names(user, database);
         let host =
             client_info.source.client_address().map_or("[local]".into(), |(address, _)| address.to_string());
         let encryption = if client_info.is_encrypted() { "SSL encryption" } else { "no encryption" };
@@ -169,8 +173,11 @@ impl AuthRules {
             (_, Some(by_token)) if instance.needs_token(user)? => by_token,
             _ => rule,
         };
+        if rule.method == Method::Reject {
+            return Err(authorization_error(format!("pg_hba.conf rejects connection for {whom}")));
+        }
+        log.set_rule(rule);
         match rule.method {
-            Method::Reject => Err(authorization_error(format!("pg_hba.conf rejects connection for {whom}"))),
             Method::Token if !client_info.source.is_safe_from_eavesdropping() => {
                 Err(authorization_error(format!("token authentication requires SSL for {whom}")))
             }
@@ -334,7 +341,7 @@ fn check_password(found: &LoginSecret, method: Method, user: &str, password: &st
         ),
         None => is_accepted && found.failure_reason.is_none(),
     };
-    if fits { Ok(()) } else { Err(crate::authentication::password_failure_error(user, found.failure_reason)) }
+    if fits { Ok(()) } else { Err(crate::authentication::password_failure_error(user)) }
 }
 
 pub(crate) fn authorization_error(message: String) -> PgError {

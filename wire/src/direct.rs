@@ -1,5 +1,6 @@
 //! Sessions for HTTP clients, which expose the extended protocol as function calls. All calls block.
 
+use crate::login_log::LoginLog;
 use crate::workers::block_on_future;
 use crate::{AuthProof, ClientInfo, ConnectionHost, Credential};
 use redoubt_error::{PgError, PgResult, Severity};
@@ -8,7 +9,7 @@ use redoubt_page::Lsn;
 use redoubt_session::{Client, CopyReadResult, Format, Instance, OutputColumn, Session};
 use std::sync::Arc;
 
-const MAX_NAME_BYTES: usize = 63;
+pub(crate) const MAX_NAME_BYTES: usize = 63;
 
 /// A callback that receives each row of a statement. An error from it fails the statement.
 pub type RowCallback<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;
@@ -46,15 +47,16 @@ impl ConnectionHost {
     ) -> PgResult<SocketlessSession> {
         // The rules must be applied to the database that the session will actually use.
         let database = if database.is_empty() { user } else { database };
-        let start = || {
+        let rules = self.auth_manager.rules();
+        let mut log = LoginLog::new(&self.instance, visitor.source);
+        let mut start = || {
             // Reject names that the rules and the catalogs could interpret differently.
             if [user, database].iter().any(|name| name.len() > MAX_NAME_BYTES || name.contains('\0')) {
                 return Err(crate::credentials::authorization_error(
                     "invalid name of a role or a database".into(),
                 ));
             }
-            let rules = self.auth_manager.rules();
-            let rule = rules.check_access(&self.instance, visitor, user, database)?;
+            let rule = rules.check_access(&self.instance, visitor, user, database, &mut log)?;
             let credential = rules
                 .check_auth_proof(&self.instance, rule, user, proof)
                 .map_err(|error| rule.explain_refusal(error))?;
@@ -62,13 +64,18 @@ impl ConnectionHost {
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
             let parameters =
                 settings.iter().chain(&fixed).map(|(name, value)| (name.to_string(), value.to_string()));
-            let start =
-                visitor.session_start_info(parameters.collect(), visitor.system_user(rule.method, user));
+            let system_user = visitor.system_user(rule.method, user);
+            match proof {
+                AuthProof::Password(_) => log.log_success(system_user.as_deref()),
+                AuthProof::EarlierLogin(_) | AuthProof::AccessKeySignature(_) => log.skip_success(),
+            }
+            let mut start = visitor.session_start_info(parameters.collect(), system_user);
+            log.connection.continue_in(&mut start);
             let mut session = Session::start(&self.instance, start)?;
             session.fire_login_triggers()?;
             Ok(SocketlessSession { session, credential, instance: self.instance.clone() })
         };
-        start().inspect_err(|error| self.instance.log(None, visitor.source.client_address(), error))
+        start().inspect_err(|error| log.log_failure(error))
     }
 }
 

@@ -293,7 +293,7 @@ pub fn put_error_fields(buffer: &mut BytesMut, report: &PgError, statement: &str
     optional(b'n', &fields.constraint);
     field(b'F', fields.source.file());
     field(b'L', &fields.source.line().to_string());
-    field(b'R', fields.source.routine());
+    field(b'R', redoubt_session::routine_of(fields));
     buffer.put_u8(0);
 }
 

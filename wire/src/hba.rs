@@ -76,7 +76,7 @@ pub enum Method {
     Ldap,
 }
 
-pub(crate) const METHODS: [(&str, Method); 9] = [
+const METHODS: [(&str, Method); 9] = [
     ("trust", Method::Trust),
     ("reject", Method::Reject),
     ("scram-sha-256", Method::ScramSha256),
@@ -92,6 +92,10 @@ pub(crate) const METHODS: [(&str, Method); 9] = [
 const OWNER_METHOD: &str = "owner";
 
 impl Method {
+    pub(crate) fn name(self) -> &'static str {
+        keyword_name(&METHODS, self)
+    }
+
     /// Whether the client has to know a password or a token.
     pub(crate) fn needs_password_or_token(self) -> bool {
         !matches!(self, Method::Trust | Method::Cert | Method::Peer)
@@ -162,6 +166,7 @@ struct NamePattern {
 /// One rule (line) of `pg_hba.conf`.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
+    pub location: LineLocation,
     connection_type: ConnectionType,
     databases: Vec<NamePattern>,
     users: Vec<NamePattern>,
@@ -211,7 +216,7 @@ pub(crate) struct ConnectionRequest<'a> {
 /// The rules of a `pg_hba.conf` file. The first one that matches applies.
 #[derive(Clone, Debug, Default)]
 pub struct HbaRules {
-    rules: Vec<(LineLocation, Rule)>,
+    rules: Vec<Rule>,
 }
 
 /// The `pg_hba.conf` of a new data directory. All clients need a password, except the server's owner on this machine.
@@ -237,10 +242,8 @@ impl HbaRules {
     /// Parses a file's text, resolving the files that it names relative to `directory`. An error is one sentence that
     /// names the line.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
-        let rules = parse_rules(text, directory).map(|(place, rule)| match rule {
-            Ok(rule) => Ok((place, rule)),
-            Err(error) => Err(format!("{place}: {error}")),
-        });
+        let rules = parse_rules(text, directory)
+            .map(|(place, rule)| rule.map_err(|error| format!("{place}: {error}")));
         Ok(HbaRules { rules: rules.collect::<Result<_, _>>()? })
     }
 
@@ -252,7 +255,7 @@ impl HbaRules {
     /// Returns the first matching rule. If there is none, the connection must be rejected.
     pub(crate) fn find_rule(&self, request: &ConnectionRequest<'_>) -> PgResult<Option<&Rule>> {
         let client_name = OnceCell::new();
-        for (_, rule) in &self.rules {
+        for rule in &self.rules {
             if rule.matches_names(request)? && rule.matches_source(request.source, &client_name)? {
                 return Ok(Some(rule));
             }
@@ -262,7 +265,7 @@ impl HbaRules {
 }
 
 impl Rule {
-    fn parse(fields: Vec<Field>, directory: &Path) -> Result<Rule, String> {
+    fn parse(fields: Vec<Field>, location: &LineLocation, directory: &Path) -> Result<Rule, String> {
         let expand = |field| fields::expand_file_references(field, directory, 0, &mut |_, _| {});
         let rest = &mut fields.into_iter().map(expand).collect::<Result<Vec<_>, _>>()?.into_iter();
         let kind = next_word(rest, "connection type")?;
@@ -297,6 +300,7 @@ impl Rule {
         let ldap_config = (method == Method::Ldap).then(|| LdapConfig::parse(&of_ldap)).transpose()?;
         let certificate_rule = CertificateRule::parse(connection_type, method, &others)?;
         let rule = Rule {
+            location: location.clone(),
             connection_type,
             databases,
             users,
@@ -324,11 +328,7 @@ impl Rule {
             users: texts(self.users),
             address: (self.connection_type != ConnectionType::Local).then_some(address),
             netmask,
-            method: if self.owner_rule.is_some() {
-                OWNER_METHOD
-            } else {
-                keyword_name(&METHODS, self.method)
-            },
+            method: if self.owner_rule.is_some() { OWNER_METHOD } else { self.method.name() },
             options: self.options,
         }
     }
@@ -374,7 +374,7 @@ fn parse_rules(text: &str, directory: &Path) -> impl Iterator<Item = (LineLocati
     crate::includes::read_records(text, directory, fields::tokenize_records).into_iter().map(
         move |(place, fields)| {
             let directory = place.included_file.as_deref().and_then(Path::parent).unwrap_or(directory);
-            let rule = fields.and_then(|fields| Rule::parse(fields, directory));
+            let rule = fields.and_then(|fields| Rule::parse(fields, &place, directory));
             (place, rule)
         },
     )

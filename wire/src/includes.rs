@@ -1,7 +1,8 @@
 //! `include`, `include_if_exists` and `include_dir` in `pg_hba.conf` and `pg_ident.conf`.
 
-use crate::hba::fields::{Field, MAX_INCLUDE_DEPTH};
+use crate::hba::fields::{Field, MAX_INCLUDE_DEPTH, join_continued_lines};
 use redoubt_session::LineLocation;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -25,8 +26,11 @@ struct AuthFileReader {
 
 impl AuthFileReader {
     fn read(&mut self, text: &str, directory: &Path) {
+        let mut texts =
+            BTreeMap::from_iter(join_continued_lines(text).into_iter().map(|line| (line.number, line.text)));
         for (line, fields) in (self.lexer)(text) {
-            let place = LineLocation { included_file: self.include_stack.last().cloned(), line };
+            let text = texts.remove(&line).unwrap_or_default();
+            let place = LineLocation { included_file: self.include_stack.last().cloned(), line, text };
             let words: Vec<&str> = fields.iter().flatten().map(|token| &*token.text).collect();
             let included = match words[..] {
                 ["include_if_exists", name] if matches!(directory.join(name).try_exists(), Ok(false)) => {

@@ -22,6 +22,7 @@ mod incoming;
 mod ldap;
 mod listener;
 mod local_user;
+mod login_log;
 mod reactor;
 mod sasl;
 mod secret;

@@ -190,7 +190,11 @@ fn parse_startup(version: u32, mut body: &[u8]) -> PgResult<StartupPacket> {
         if name.is_empty() {
             break;
         }
-        let value = take_cstring(&mut body)?;
+        let mut value = take_cstring(&mut body)?;
+        // The access rules must see the names that the catalogs are searched for.
+        if name == "user" || name == "database" {
+            value.truncate(value.floor_char_boundary(crate::direct::MAX_NAME_BYTES));
+        }
         parameters.push((name, value));
     }
     if !body.is_empty() {

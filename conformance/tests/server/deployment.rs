@@ -44,6 +44,7 @@ fn systemd_accepts_the_units() {
             text.contains("\nStartLimitIntervalSec=0\n") && text.contains("\nAfter=network-online.target")
         );
         assert!(text.contains("\nRestartForceExitStatus=SIGHUP\n"));
+        assert!(text.contains("\nTimeoutStopSec=1h\n") && text.contains(" --init-tcp-password "));
         let installed =
             text.replace("ExecStart=redoubt", &format!("ExecStart={}", redoubt_binary().display()));
         fs::write(scratch.join(name), installed).expect("written");

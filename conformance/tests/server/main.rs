@@ -31,6 +31,7 @@ mod pools;
 mod postgres_versions;
 mod process_limits;
 mod readme;
+mod remote_tls;
 mod reuse_build;
 mod round_trips;
 mod signals;

@@ -329,6 +329,34 @@ fn pgbench_runs_alongside_twenty_memory_hungry_sessions() {
 }
 
 #[test]
+fn a_large_log_entry_and_a_large_remote_value_stay_within_the_limit() {
+    let limit = format!("-credoubt.memory_limit={LIMIT_MB}MB");
+    let settings = [
+        "--copies=1",
+        "-cshared_buffers=16MB",
+        "-clogging_collector=on",
+        "-clog_destination=jsonlog",
+        &limit,
+    ];
+    let server = Server::start_with(&scratch_dir("entry").join("data"), unused_port(), &settings);
+    let mut session = MonitoredSession::connect(&server);
+    assert_eq!(session.query("DO $$ BEGIN RAISE '%', repeat(chr(1), 15000000); END $$"), "P0001");
+    assert_stayed_near_the_limit(&server);
+
+    let remote = Server::start_with(&scratch_dir("remote").join("data"), unused_port(), &["--copies=1"]);
+    session.query(&format!(
+        "CREATE EXTENSION dblink; SELECT dblink_connect('host=127.0.0.1 port={}')",
+        remote.port
+    ));
+    for (megabytes, expected) in [(120, "53200"), (2, "2097152")] {
+        let sql =
+            format!("SELECT length(s) FROM dblink($$SELECT repeat('x', {})$$) AS t (s text)", megabytes * MB);
+        assert_eq!(session.query(&sql), expected);
+    }
+    assert_stayed_near_the_limit(&server);
+}
+
+#[test]
 fn abandoned_connection_attempts_leak_no_threads_or_descriptors() {
     use rustix::net::{AddressFamily, SocketType};
     let server = start("attempts");

@@ -3,6 +3,7 @@
 mod commit_timestamps;
 mod concurrent_sessions;
 mod configuration;
+mod error_routines;
 mod newer_dumps;
 mod online_changes;
 mod origins;

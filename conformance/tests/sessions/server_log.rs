@@ -215,3 +215,65 @@ fn temporary_files_and_samples_of_statements_are_logged() {
     let counts = (0..60).map(|number| log_entries(&server, &format!("transaction {number}.")).len());
     assert_eq!(Vec::from_iter(std::collections::BTreeSet::from_iter(counts)), [0, 3]);
 }
+
+#[test]
+fn logins_are_logged_with_their_names_and_their_rule() {
+    let server = start("log-logins", &[&JSON_LOG_ARGS[..], &["-clog_connections=on"]].concat());
+    let rule = "host all all all scram-sha-256  # the rest";
+    fs::write(server.dir.join("pg_hba.conf"), format!("host all postgres all trust\n{rule}"))
+        .expect("written");
+    server.psql(
+        "CREATE USER bare; CREATE USER limited PASSWORD 'right' CONNECTION LIMIT 0; SELECT pg_reload_conf()",
+    );
+    let matched = format!("Connection matched pg_hba.conf line 2: \"{rule}\"");
+    for (user, password, phase, detail) in [
+        ("ghost", "right", "authentication", Some(format!("Role \"ghost\" does not exist.\n{matched}"))),
+        (
+            "bare",
+            "right",
+            "authentication",
+            Some(format!("User \"bare\" has no password assigned.\n{matched}")),
+        ),
+        ("limited", "wrong", "authentication", Some(matched.clone())),
+        ("limited", "right", "startup", None),
+    ] {
+        let output =
+            server.psql_command().args(["-U", user, "-cSELECT"]).env("PGPASSWORD", password).output();
+        assert!(!String::from_utf8_lossy(&output.expect("psql runs").stderr).contains("DETAIL"));
+        let entry = log_entries(&server, &format!("\"{user}\"")).pop().expect("an entry");
+        let fields =
+            ["error_severity", "user", "dbname", "backend_type", "ps"].map(|key| entry[key].as_str());
+        assert_eq!(fields, ["FATAL", user, "postgres", "client backend", phase].map(Some));
+        assert_eq!(entry["detail"].as_str(), detail.as_deref());
+    }
+    let authenticated = log_entries(&server, "connection authenticated");
+    let place = server.psql("SHOW hba_file");
+    assert_eq!(
+        Vec::from_iter(authenticated.iter().map(|entry| entry["message"].clone())),
+        [format!("connection authenticated: identity=\"limited\" method=scram-sha-256 ({place}:2)")]
+    );
+    let refused = &log_entries(&server, "too many connections")[0];
+    assert_eq!((&refused["pid"], refused["line_num"].as_u64()), (&authenticated[0]["pid"], Some(3)));
+}
+
+#[test]
+fn notices_have_their_statement_and_a_vanished_client_is_logged() {
+    let server = start("log-notices", &JSON_LOG_ARGS);
+    let mut client = RawClient::open_session(server.port);
+    for (least, level, has_statement) in
+        [("error", "warning", false), ("warning", "warning", true), ("error", "log", true)]
+    {
+        query_summary(&mut client, &format!("SET log_min_error_statement = {least}"));
+        let sql = format!("DO $$ BEGIN RAISE {level} 'low'; END $$");
+        query_summary(&mut client, &sql);
+        let entry = log_entries(&server, "low").pop().expect("an entry");
+        assert_eq!(entry["statement"].as_str(), has_statement.then_some(&*sql));
+    }
+    query_summary(&mut client, "LOAD 'auto_explain'; SET auto_explain.log_min_duration = 0; SELECT 1");
+    assert_eq!(log_entries(&server, "plan:")[0]["statement"], Value::Null);
+    query_summary(&mut client, "BEGIN; SET application_name = e'shop\\x1b[2J\\rä'");
+    drop(client);
+    let lost = || log_entries(&server, "unexpected EOF on client connection with an open transaction");
+    wait_until("the entry", || !lost().is_empty());
+    assert_eq!(lost()[0]["application_name"], "shop?[2J???");
+}

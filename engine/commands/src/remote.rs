@@ -4,6 +4,7 @@
 //! pgwire encodes the outgoing messages. [`MessageReader`] decodes the server's, because pgwire's decoders panic on
 //! truncated messages.
 
+mod certificate;
 mod connect;
 mod conninfo;
 mod login;
@@ -15,18 +16,23 @@ pub(crate) use conninfo::SERVER_KEYWORDS;
 use pgwire::messages::copy::{CopyData, CopyDone};
 use pgwire::messages::{Message, simplequery::Query, terminate::Terminate};
 use redoubt_error::{PgError, PgResult, SqlState, code};
-use redoubt_functions::interrupts;
+use redoubt_functions::{interrupts, memory};
 pub use redoubt_plan::foreign::quote_remote_name;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 pub(crate) use results::{RemoteServerStatus, StatementOutcome};
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
-use transport::{Address, Stream};
+use transport::{Address, Encryption, Stream};
 
 /// How long cleanup after an error may take before the connection is abandoned.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
+/// How often a message's contents are in memory before the statement's own checks see them: as bytes, as text and as
+/// a value.
+const COPIES_OF_A_MESSAGE: usize = 3;
+/// A message of this size takes the input buffer with it, instead of being copied from it.
+const LARGE_MESSAGE_BYTES: usize = 1 << 20;
 /// SET commands that make the remote server format values in a way that parses identically under any local settings.
 const SESSION_SETUP_SQL: &str = "SET search_path = pg_catalog; SET timezone = 'UTC'; SET datestyle = ISO; \
                       SET intervalstyle = postgres; SET extra_float_digits = 3";
@@ -39,6 +45,12 @@ pub struct RemoteConnection {
     input: Vec<u8>,
     /// The number of bytes of `input` that have been consumed.
     consumed_bytes: usize,
+    /// Whether the memory limit has been checked for the message that is arriving.
+    has_memory_for_message: bool,
+    /// How much is still to be discarded of a message for which there was no memory.
+    bytes_to_skip: usize,
+    /// Whether a failure to log in may be due to the use or the lack of TLS.
+    may_try_other_encryption: bool,
     cancel_key: Vec<u8>,
     deadline: Option<Instant>,
     /// Whether a query has been sent and its response is not yet complete.
@@ -119,36 +131,64 @@ impl RemoteConnection {
             Address::from_info(info)?,
             info.duration_from_seconds("connect_timeout")?.map(|time| Instant::now() + time),
         );
-        let open = || {
-            let stream = transport::open_stream(&address, info, deadline)?;
-            // For a Unix socket use the path that was given, because the peer may report a different one.
-            let reached = match &address {
-                Address::Unix(path) => socket2::SockAddr::unix(path),
-                Address::Tcp(..) => stream.socket().peer_addr(),
-            };
-            let mut remote = RemoteConnection {
-                address: reached.map_err(connection_failure_error)?,
-                stream,
-                input: Vec::new(),
-                consumed_bytes: 0,
-                cancel_key: Vec::new(),
-                deadline,
-                is_busy: false,
-                server_status: RemoteServerStatus::default(),
-                used_password: false,
-                major_version: 0,
-            };
-            remote.log_in(info, parameters)?;
+        let mut failures = Vec::new();
+        let mut open = || {
+            let (first, second) = Encryption::attempts(&address, info)?;
+            let mut remote = RemoteConnection::open_stream(&address, info, first, deadline)?;
+            if let Err(error) = remote.log_in(info, parameters) {
+                // A server that does not offer TLS has already been tried without it.
+                let is_different = |next: &Encryption| (*next == Encryption::Off) == remote.stream.uses_tls();
+                let may_retry = remote.may_try_other_encryption
+                    && deadline.is_none_or(|deadline| Instant::now() < deadline);
+                let Some(next) =
+                    second.filter(|next| may_retry && is_different(next) && !ends_statement(&error))
+                else {
+                    return Err(error);
+                };
+                failures.push(error);
+                remote = RemoteConnection::open_stream(&address, info, next, deadline)?;
+                remote.log_in(info, parameters)?;
+            }
             set_up.map(|sql| remote.query(sql)).transpose()?;
             remote.deadline = None;
             Ok(remote)
         };
-        open().map_err(|error: PgError| match error.code() {
-            found if found == code::ADMIN_SHUTDOWN || is_interrupt(&error) => error,
-            _ => connection_failure_error(format!(
-                "connection to server {address} failed: {}",
-                error.message()
-            )),
+        open().map_err(|error| {
+            if ends_statement(&error) {
+                return error;
+            }
+            let describe =
+                |error: &PgError| format!("connection to server {address} failed: {}", error.message());
+            connection_failure_error(Vec::from_iter(failures.iter().chain([&error]).map(describe)).join("\n"))
+        })
+    }
+
+    fn open_stream(
+        address: &Address,
+        info: &ConnectionInfo,
+        encryption: Encryption,
+        deadline: Option<Instant>,
+    ) -> PgResult<RemoteConnection> {
+        let stream = transport::open_stream(address, info, encryption, deadline)?;
+        // For a Unix socket use the path that was given, because the peer may report a different one.
+        let reached = match address {
+            Address::Unix(path) => socket2::SockAddr::unix(path),
+            Address::Tcp(..) => stream.socket().peer_addr(),
+        };
+        Ok(RemoteConnection {
+            address: reached.map_err(connection_failure_error)?,
+            stream,
+            input: Vec::new(),
+            consumed_bytes: 0,
+            has_memory_for_message: false,
+            bytes_to_skip: 0,
+            may_try_other_encryption: true,
+            cancel_key: Vec::new(),
+            deadline,
+            is_busy: false,
+            server_status: RemoteServerStatus::default(),
+            used_password: false,
+            major_version: 0,
         })
     }
 
@@ -284,9 +324,19 @@ impl RemoteConnection {
             if let Some(bytes) = self.complete_message_length()? {
                 let message = &self.input[self.consumed_bytes..][..bytes];
                 self.consumed_bytes += bytes;
+                self.has_memory_for_message = false;
                 self.is_busy &= message[0] != b'Z';
                 self.server_status.handle_message(message[0], &message[5..])?;
-                return Ok((message[0], message[5..].to_vec()));
+                let kind = message[0];
+                if bytes < LARGE_MESSAGE_BYTES {
+                    return Ok((kind, message[5..].to_vec()));
+                }
+                let end = std::mem::take(&mut self.consumed_bytes);
+                let rest = self.input.split_off(end);
+                let mut body = std::mem::replace(&mut self.input, rest);
+                body.drain(..end - bytes + 5);
+                body.shrink_to_fit();
+                return Ok((kind, body));
             }
             self.read_some()?;
         }
@@ -298,18 +348,36 @@ impl RemoteConnection {
         while let [kind, a, b, c, d, ..] = self.input[self.consumed_bytes..] {
             match u32::from_be_bytes([a, b, c, d]) as usize {
                 ..4 | MAX_MESSAGE_BYTES.. => return Err(protocol_violation_error()),
-                length if self.consumed_bytes + length >= self.input.len() => break,
+                length if self.consumed_bytes + length >= self.input.len() => {
+                    return self.check_memory_for_message(length + 1).map(|()| None);
+                }
                 length if matches!(kind, b'N' | b'A') => {
                     self.server_status.handle_message(
                         kind,
                         &self.input[self.consumed_bytes + 5..=self.consumed_bytes + length],
                     )?;
                     self.consumed_bytes += length + 1;
+                    self.has_memory_for_message = false;
                 }
                 length => return Ok(Some(length + 1)),
             }
         }
         Ok(None)
+    }
+
+    /// Checks that a message that has begun to arrive fits in the memory limit. Otherwise it is discarded, so that the
+    /// connection can still be cleaned up.
+    fn check_memory_for_message(&mut self, bytes: usize) -> PgResult<()> {
+        if bytes < LARGE_MESSAGE_BYTES || self.has_memory_for_message {
+            return Ok(());
+        }
+        let checked = memory::check_allocation(bytes * COPIES_OF_A_MESSAGE);
+        self.has_memory_for_message = checked.is_ok();
+        if checked.is_err() {
+            self.bytes_to_skip = self.consumed_bytes + bytes - self.input.len();
+            self.consumed_bytes = self.input.len();
+        }
+        checked
     }
 
     fn read_some(&mut self) -> PgResult<()> {
@@ -318,7 +386,12 @@ impl RemoteConnection {
         self.input.drain(..std::mem::take(&mut self.consumed_bytes));
         match try_io(self.deadline, || self.stream.read(&mut piece))? {
             Some(0) => return Err(connection_failure_error("server closed the connection unexpectedly")),
-            bytes => self.input.extend_from_slice(&piece[..bytes.unwrap_or(0)]),
+            Some(bytes) => {
+                let skipped = bytes.min(self.bytes_to_skip);
+                self.bytes_to_skip -= skipped;
+                self.input.extend_from_slice(&piece[skipped..bytes]);
+            }
+            None => {}
         }
         Ok(())
     }
@@ -420,6 +493,10 @@ fn connection_failure_error(message: impl ToString) -> PgError {
 /// connection failed.
 pub(crate) fn is_interrupt(error: &PgError) -> bool {
     redoubt_txn::Interrupt::is_cancellation(error) || error.code() == code::OUT_OF_MEMORY
+}
+
+fn ends_statement(error: &PgError) -> bool {
+    error.code() == code::ADMIN_SHUTDOWN || is_interrupt(error)
 }
 
 /// Makes one call on a socket that has short timeouts. Returns `None` if the call must be retried.

@@ -92,6 +92,8 @@ pub struct Report {
     /// Whether the error reports corruption of stored data. The SQLSTATE alone does not show that: RAISE and remote
     /// servers can produce any code, and temporary files are not stored data.
     pub is_corruption: bool,
+    /// Whether the log omits the running statement from this report's entry.
+    pub hides_statement: bool,
     /// The location in the server's source code that created the report.
     pub source: SourceLocation,
 }
@@ -120,10 +122,14 @@ impl SourceLocation {
         self.location.line()
     }
 
-    /// The routine name set by [`PgError::routine`], or the module name by default.
-    pub fn routine(&self) -> &'static str {
-        let name = self.file().rsplit('/').next().unwrap_or_default();
-        self.routine.unwrap_or(name.trim_end_matches(".rs"))
+    /// The name of the source file's module.
+    pub fn module(&self) -> &'static str {
+        self.file().rsplit('/').next().unwrap_or_default().trim_end_matches(".rs")
+    }
+
+    /// The routine name set by [`PgError::routine`].
+    pub fn routine(&self) -> Option<&'static str> {
+        self.routine
     }
 }
 
@@ -153,6 +159,7 @@ impl PgError {
             internal_query: None,
             is_hard_error: false,
             is_corruption: false,
+            hides_statement: false,
             source: SourceLocation { location: Location::caller(), routine: None },
         }))
     }
@@ -189,6 +196,12 @@ impl PgError {
     /// the name.
     pub fn routine(mut self, name: &'static str) -> Self {
         self.0.source.routine = Some(name);
+        self
+    }
+
+    /// Omits the running statement from the report's log entry, because the message has it or must not reveal it.
+    pub fn hide_statement(mut self) -> Self {
+        self.0.hides_statement = true;
         self
     }
 

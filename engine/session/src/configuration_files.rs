@@ -20,6 +20,8 @@ pub struct LineLocation {
     pub included_file: Option<PathBuf>,
     /// The 1-based line number.
     pub line: i32,
+    /// The line as it is written, joined with its continuations.
+    pub text: String,
 }
 
 impl fmt::Display for LineLocation {

@@ -1,14 +1,16 @@
 //! The server log: sessions' reports, in PostgreSQL's formats and controlled by its `log_*` settings. The server's own
 //! events go to standard error through `tracing`, and are copied to the log files.
 
+mod connections;
 mod entry;
 pub(crate) mod files;
 mod lock_waits;
+mod pieces;
 mod statements;
 
 use crate::activity::{ActivityState, SharedActivity};
-use crate::instance::Instance;
 use crate::session::Session;
+pub use connections::ConnectionLog;
 use entry::{LogEntry, LogLineCounters, LoggedClient, ProcessInfo};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, Severity, code};
@@ -151,49 +153,26 @@ impl LogContext {
     }
 }
 
-impl Instance {
-    /// Logs a report about a client that has no session.
-    pub fn log(&self, logged_id: Option<i32>, address: Option<(IpAddr, u16)>, report: &PgError) {
-        let origin = || ProcessInfo {
-            pid: logged_id.unwrap_or_else(|| self.allocate_process_id()),
-            backend_type: "not initialized",
-            started_us: timestamp::now_us(),
-            client: Some(LoggedClient {
-                user: "".into(),
-                database: "".into(),
-                application: String::new(),
-                address,
-            }),
-            ..ProcessInfo::default()
-        };
-        let (settings, numbers) = (self.settings(), LogLineCounters::new());
-        // An error's line number follows that of the "connection received" entry, if there was one.
-        numbers.continue_from((logged_id.is_some() && report.fields().severity > Severity::Log).into());
-        if let Some(entry) = LogEntry::new(&settings, report, "", &numbers, origin) {
-            entry.write();
-        }
-    }
-
-    /// Logs a new connection if `log_connections` requires it. In that case returns the process ID that was logged. The
-    /// session must use that ID, because tools use it to correlate the session's log entries.
-    pub fn log_connection_received(&self, peer: Option<(IpAddr, u16)>) -> Option<i32> {
-        let logged_id = self
-            .settings()
-            .list_includes(Parameter::LogConnections, "receipt")
-            .then(|| self.allocate_process_id())?;
-        self.log(
-            Some(logged_id),
-            peer,
-            &make_log_report(format!("connection received: {}", host_and_port(peer))),
-        );
-        Some(logged_id)
-    }
-}
-
 impl Session {
     /// Logs a report.
     pub fn log(&self, report: &PgError, statement: &str) {
         self.log_context.write(&self.settings.borrow(), report, statement);
+    }
+
+    /// Whether the log would have the statement with a report.
+    pub(crate) fn logs_statement_with(&self, report: &PgError) -> bool {
+        let level = self.settings.text(Parameter::LogMinErrorStatement);
+        self.has_client
+            && entry::meets_log_level(report.fields().severity, &level)
+            && self.log_context.activity.lock().state == ActivityState::Active
+    }
+
+    /// Logs that the client has vanished, if that rolls back a transaction.
+    pub fn log_lost_connection(&self) {
+        if self.transaction_status() == b'T' {
+            let message = "unexpected EOF on client connection with an open transaction";
+            self.log(&PgError::report(Severity::Log, code::CONNECTION_FAILURE, message), "");
+        }
     }
 
     /// Logs that the connection has been authorized.

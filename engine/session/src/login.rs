@@ -242,7 +242,7 @@ pub struct LoginSecret {
     pub verifier: Verifier,
     /// If set, authentication must fail, for this reason. The reason is only logged, and must not be revealed to the
     /// client.
-    pub failure_reason: Option<&'static str>,
+    pub failure_reason: Option<String>,
     /// The hexadecimal digits of the password's hash, if it is stored as MD5 and has not expired.
     pub md5: Option<String>,
     /// The role, if it exists.
@@ -267,10 +267,11 @@ impl Instance {
         let stored = role.as_ref().and_then(|role| role.rolpassword.as_deref());
         let verifier = stored.and_then(Verifier::parse);
         let failure_reason = match (&role, stored, &verifier) {
-            (None, ..) => Some("the role does not exist"),
-            (_, None, _) => Some("the role has no password"),
-            (.., None) => Some("the role's password is not a SCRAM-SHA-256 verifier"),
-            _ => has_expired.then_some("the role's password has expired"),
+            (None, ..) => Some(format!("Role \"{user}\" does not exist.")),
+            (_, None, _) => Some(format!("User \"{user}\" has no password assigned.")),
+            _ if has_expired => Some(format!("User \"{user}\" has an expired password.")),
+            (.., None) => Some(format!("User \"{user}\" does not have a valid SCRAM secret.")),
+            _ => None,
         };
         Ok(LoginSecret {
             verifier: verifier.unwrap_or_else(|| self.mock_verifier(user)),

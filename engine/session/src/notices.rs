@@ -44,6 +44,9 @@ impl Session {
         match report.fields().position {
             _ if self.notices.is_session_starting => self.notices.startup_notices.borrow_mut().push(report),
             Some(_) => self.emit_notice_for_statement(&report, &self.last_query_text()),
+            None if self.logs_statement_with(&report) => {
+                self.emit_notice_for_statement(&report, &self.last_query_text())
+            }
             None => self.emit_notice_for_statement(&report, ""),
         }
     }

@@ -50,6 +50,8 @@ pub struct SessionStart {
     /// The process ID under which the new connection has already been logged, for `log_connections`. The session must
     /// use this ID.
     pub logged_pid: Option<i32>,
+    /// The number of lines that have been logged under that ID.
+    pub logged_lines: u64,
 }
 
 /// The session of one client connection. It runs only when its connection calls it. It never waits for its own commits:
@@ -126,6 +128,7 @@ impl Session {
         cancel_key: Option<(i32, CancelSecret)>,
     ) -> PgResult<Session> {
         let (mut backend, logged_id) = (None, start.logged_pid);
+        let logged_lines = start.logged_lines;
         let registration = instance.register(is_worker, logged_id, cancel_key, |process_id| {
             let connected = instance.shared.engine.txns().connect(process_id);
             let interrupts = connected.interrupts().clone();
@@ -138,8 +141,7 @@ impl Session {
             (LoginRoleSettings::default(), start.encryption.clone(), start.ignores_role_setting);
         let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)
             .inspect_err(|_| instance.shared.engine.txns().disconnect(&backend))?;
-        // The "connection received" entry was the session's first log line.
-        session.log_context.restore_line_number(logged_id.is_some().into());
+        session.log_context.restore_line_number(logged_lines);
         redoubt_catalog::prefetch_catalogs(&instance.shared.engine, session.info.database);
         let finished =
             session.finish_login_settings(if keeps_user { LoginRoleSettings::default() } else { roles });

@@ -377,7 +377,7 @@ impl<'s> Transaction<'s> {
         let kind = if entry.is_object_audit { "OBJECT" } else { "SESSION" };
         let rows = if is_on(Parameter::PgauditLogRows) { format!(",{rows}") } else { String::new() };
         let message = format!("AUDIT: {kind},{statement_id},{substatement_id},{fields}{rows}");
-        let report = PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message);
+        let report = PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message).hide_statement();
         if is_on(Parameter::PgauditLogClient) {
             self.host.notice(report.with_severity(self.log_level(Parameter::PgauditLogLevel)));
         } else {

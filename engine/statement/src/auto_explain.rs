@@ -59,7 +59,7 @@ impl StatementScope<'_> {
         let plan =
             self.plan_text(execution, &text).unwrap_or_else(|error| format!("{text}\n{}", error.message()));
         let message = format!("duration: {spent_ms:.3} ms  plan:\n{plan}");
-        tx.notice(PgError::report(severity, code::SUCCESSFUL_COMPLETION, message));
+        tx.notice(PgError::report(severity, code::SUCCESSFUL_COMPLETION, message).hide_statement());
     }
 
     fn plan_text(&self, execution: &mut Execution, text: &str) -> PgResult<String> {

@@ -181,7 +181,7 @@ impl Transaction<'_> {
         if is_error {
             return Err(report);
         }
-        self.notice(report);
+        self.notice(report.hide_statement());
         Ok(())
     }
 }

@@ -33,6 +33,10 @@ behaviors! {
         NearestOptionHint,
         /// A cast records a dependency on the binary-coercible casts that its function relies on.
         CastsDependOnCasts,
+        /// The log names the file of the `pg_hba.conf` rule that a refused client has matched.
+        MatchedRuleNamesFile,
+        /// Unprintable bytes in `application_name` become hexadecimal escapes instead of question marks.
+        EscapedApplicationName,
         /// In PL/pgSQL, a bound cursor variable is NULL until OPEN gives it a generated portal name.
         UnnamedCursors,
         /// Role memberships have their own grantors and options, and CREATEROLE needs ADMIN on a role to manage it.
@@ -137,6 +141,8 @@ behaviors! {
     17 {
         /// Opening a relation of the wrong kind is reported as `cannot open relation`.
         CannotOpenRelationMessage,
+        /// `log_connections` logs the authentication of a trusted client too.
+        TrustedLoginsLogged,
         /// Importing a snapshot with a well-formed identifier that does not exist reports that the snapshot is missing.
         MissingSnapshotMessage,
         /// The error detail for an empty `default_table_access_method` puts the setting's name in quotes.

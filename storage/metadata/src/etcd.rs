@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
 use redoubt_client::{MetadataError, MetadataStore, ValueWithRevision};
 use serde_json::{Value, json};
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -25,7 +26,8 @@ const WRITE_ID_KEY: &str = "receipt";
 /// response was lost.
 const MAX_VERSIONS_TO_SEARCH: usize = 64;
 /// The gRPC status codes for a token that has expired, or that predates a change to etcd's users.
-const STALE_TOKEN_CODES: [u64; 3] = [2, 3, 16];
+const STALE_TOKEN_CODES: [u64; 3] = [UNKNOWN_ERROR_CODE, 3, 16];
+const UNKNOWN_ERROR_CODE: u64 = 2;
 /// The etcd error messages for which retrying does not help. They are matched by text, because transient errors use the
 /// same codes.
 const ACCESS_DENIED_MESSAGES: [&str; 3] =
@@ -62,6 +64,10 @@ enum CallError {
 impl CallError {
     fn is_access_denied(&self) -> bool {
         matches!(self, Self::Rejected { reason, .. } if ACCESS_DENIED_MESSAGES.iter().any(|denial| reason.contains(denial)))
+    }
+
+    fn may_have_been_applied(&self) -> bool {
+        !self.needs_login() || matches!(self, Self::Rejected { code: UNKNOWN_ERROR_CODE, .. })
     }
 
     fn needs_login(&self) -> bool {
@@ -156,9 +162,24 @@ impl Etcd {
         request: &Value,
         timeout: Duration,
     ) -> Result<Value, MetadataError> {
+        self.call_noting_doubt(method, request, timeout, &Cell::new(false))
+    }
+
+    /// Like [`Etcd::call_current_server`]. Sets `is_in_doubt` if a request has failed and may still have been applied,
+    /// even if it was then repeated after a new login.
+    fn call_noting_doubt(
+        &self,
+        method: &str,
+        request: &Value,
+        timeout: Duration,
+        is_in_doubt: &Cell<bool>,
+    ) -> Result<Value, MetadataError> {
         let turn = self.current_server.load(Ordering::Relaxed);
         let server = &self.servers[turn % self.servers.len()];
-        let post = |login: &Login| self.post(server, method, login.token.as_deref(), request, timeout);
+        let post = |login: &Login| {
+            self.post(server, method, login.token.as_deref(), request, timeout)
+                .inspect_err(|error| is_in_doubt.set(is_in_doubt.get() || error.may_have_been_applied()))
+        };
         let post_as = |user: Option<&str>| {
             let login = self.log_in(server, user, timeout)?;
             *self.login.lock() = Some(login.clone());
@@ -305,15 +326,13 @@ impl MetadataStore for Etcd {
         });
         let patience = if self.servers.len() > 1 { WRITE_TIMEOUT } else { SINGLE_SERVER_TIMEOUT };
         let (begun, mut failures) = (Instant::now(), 0);
+        let is_in_doubt = Cell::new(false);
         loop {
-            match self.call_current_server("kv/txn", &request, patience) {
+            match self.call_noting_doubt("kv/txn", &request, patience, &is_in_doubt) {
                 Ok(answer) if answer["succeeded"] == true => {
                     return Ok(parse_u64(&answer["header"]["revision"]));
                 }
-                // After a new login, a single call may have sent the write twice.
-                Ok(_) if failures == 0 && self.user_and_password.lock().is_none() => {
-                    return Err(MetadataError::Conflict);
-                }
+                Ok(_) if !is_in_doubt.get() => return Err(MetadataError::Conflict),
                 Ok(_) => return self.find_earlier_attempt(key, expected, receipt.as_bytes()),
                 Err(error)
                     if failures >= 3 * self.servers.len()

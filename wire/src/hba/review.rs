@@ -25,11 +25,11 @@ impl HbaRules {
         let mut sources = Vec::from_iter(hosts.chain([ConnectionSource::Local]));
         let client_name = OnceCell::from(Some("localhost".to_owned()));
         let mut trusting = Vec::new();
-        for (place, rule) in &self.rules {
+        for rule in &self.rules {
             let matches = |source: &ConnectionSource| rule.matches_source(*source, &client_name) == Ok(true);
             let is_open = rule.method == Method::Trust && !rule.certificate_rule.is_certificate_required;
             if is_open && sources.iter().any(matches) {
-                trusting.push(place.clone());
+                trusting.push(rule.location.clone());
             }
             if rule.matches_all_names() {
                 sources.retain(|source| !matches(source));

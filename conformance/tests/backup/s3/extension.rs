@@ -19,6 +19,9 @@ fn tables_are_exported_to_and_imported_from_s3() {
         arguments_cannot_inject_sql(server);
         audit_log_records_imports_and_exports(server);
         a_large_object_appears_whole_or_not_at_all(server, store);
+        set_link(ProxyMode::ForgetCompletedUploads);
+        let rows = "SELECT repeat('x', 99999) FROM generate_series(1, 200)";
+        assert_eq!(server.psql(&export_sql(rows, "forgotten", "")), "200|1|20000000");
         set_link(ProxyMode::Unresponsive);
         check_error(
             server,

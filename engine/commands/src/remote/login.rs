@@ -7,7 +7,7 @@ use super::{
 use crate::scram::md5_password_hash;
 use pgwire::api::auth::sasl::scram::ScramClientAuth;
 use pgwire::messages::startup::{Password, SASLInitialResponse, SASLResponse, Startup};
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, code};
 
 /// The highest SCRAM iteration count accepted from a server, because key derivation cannot be interrupted.
 const MAX_SCRAM_ITERATIONS: u32 = 1_000_000;
@@ -46,9 +46,14 @@ impl RemoteConnection {
 
     fn read_auth_request(&mut self) -> PgResult<(u32, Vec<u8>)> {
         match self.receive()? {
-            (b'R', body) => Ok((MessageReader(&body).u32()?, body[4..].to_vec())),
+            (b'R', body) => {
+                self.may_try_other_encryption = false;
+                Ok((MessageReader(&body).u32()?, body[4..].to_vec()))
+            }
             (b'E', report) => {
-                Err(connection_failure_error(format!("FATAL:  {}", parse_error_response(&report)?.message())))
+                let error = parse_error_response(&report)?;
+                self.may_try_other_encryption = error.code() != code::CANNOT_CONNECT_NOW;
+                Err(connection_failure_error(format!("FATAL:  {}", error.message())))
             }
             _ => Err(protocol_violation_error()),
         }

@@ -1,15 +1,13 @@
 //! Sockets to other servers, with optional TLS.
 
+use super::certificate::CertificateVerifier;
 use super::connect::connect;
 use super::{CLEANUP_TIMEOUT, ConnectionInfo, connection_failure_error, protocol_violation_error, try_io};
 use redoubt_error::PgResult;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{
-    ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme, StreamOwned,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, ClientConnection, StreamOwned, crypto};
 use socket2::{SockAddr, Socket, TcpKeepalive, Type};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -17,22 +15,33 @@ use std::time::{Duration, Instant};
 
 /// The socket timeout, which is how long an interrupt may go unnoticed.
 pub(super) const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The value of `sslrootcert` that stands for the operating system's authorities.
+const SYSTEM_ROOTS: &str = "system";
 const SSL_REQUEST_CODE: u32 = 80_877_103;
 const CANCEL_REQUEST_CODE: u32 = 80_877_102;
 
 pub(super) trait Stream: Read + Write + Send {
     fn socket(&self) -> &Socket;
+    fn uses_tls(&self) -> bool;
 }
 
 impl Stream for Socket {
     fn socket(&self) -> &Socket {
         self
     }
+
+    fn uses_tls(&self) -> bool {
+        false
+    }
 }
 
 impl Stream for rustls::StreamOwned<rustls::ClientConnection, Socket> {
     fn socket(&self) -> &Socket {
         &self.sock
+    }
+
+    fn uses_tls(&self) -> bool {
+        true
     }
 }
 
@@ -66,15 +75,46 @@ impl std::fmt::Display for Address {
     }
 }
 
+/// Whether one attempt to connect uses TLS.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encryption {
+    Off,
+    IfOffered,
+    Required,
+}
+
+impl Encryption {
+    /// Returns the first attempt that `sslmode` asks for, and the one that follows if the server refuses it.
+    pub(super) fn attempts(address: &Address, info: &ConnectionInfo) -> PgResult<(Self, Option<Self>)> {
+        let attempts = match ssl_mode(info) {
+            "verify-full" => (Self::Required, None),
+            weak if info.get("sslrootcert") == Some(SYSTEM_ROOTS) => {
+                return Err(connection_failure_error(format!(
+                    "weak sslmode \"{weak}\" may not be used with sslrootcert=system"
+                )));
+            }
+            "disable" => (Self::Off, None),
+            "allow" => (Self::Off, Some(Self::IfOffered)),
+            "prefer" => (Self::IfOffered, Some(Self::Off)),
+            "require" | "verify-ca" => (Self::Required, None),
+            other => return Err(connection_failure_error(format!("invalid sslmode value: \"{other}\""))),
+        };
+        Ok(if matches!(address, Address::Unix(_)) { (Self::Off, None) } else { attempts })
+    }
+}
+
+fn ssl_mode(info: &ConnectionInfo) -> &str {
+    let default = if info.get("sslrootcert") == Some(SYSTEM_ROOTS) { "verify-full" } else { "prefer" };
+    info.get("sslmode").unwrap_or(default)
+}
+
+/// Connects to a server. The TLS handshake takes place when the stream is first used.
 pub(super) fn open_stream(
     address: &Address,
     info: &ConnectionInfo,
+    encryption: Encryption,
     deadline: Option<Instant>,
 ) -> PgResult<Box<dyn Stream>> {
-    let mode = info.get("sslmode").unwrap_or("prefer");
-    if !["disable", "allow", "prefer", "require", "verify-ca", "verify-full"].contains(&mode) {
-        return Err(connection_failure_error(format!("invalid sslmode value: \"{mode}\"")));
-    }
     let mut socket = connect(address, deadline)?;
     socket
         .set_read_timeout(Some(INTERRUPT_CHECK_INTERVAL))
@@ -82,7 +122,7 @@ pub(super) fn open_stream(
         .map_err(connection_failure_error)?;
     let Address::Tcp(host, _) = address else { return Ok(Box::new(socket)) };
     set_socket_options(&socket, info)?;
-    if mode == "disable" {
+    if encryption == Encryption::Off {
         return Ok(Box::new(socket));
     }
     let mut answer = [0];
@@ -90,14 +130,14 @@ pub(super) fn open_stream(
         .write_all([8, SSL_REQUEST_CODE].map(u32::to_be_bytes).as_flattened())
         .map_err(connection_failure_error)?;
     retry_io(deadline, || socket.read_exact(&mut answer))?;
-    match (answer[0], mode) {
-        (b'N', "allow" | "prefer") => Ok(Box::new(socket)),
+    match (answer[0], encryption) {
+        (b'N', Encryption::IfOffered) => Ok(Box::new(socket)),
         (b'N', _) => Err(connection_failure_error("server does not support SSL, but SSL was required")),
         (b'S', _) => {
             let name = ServerName::try_from(info.get("host").unwrap_or(host).to_owned())
                 .map_err(connection_failure_error)?;
-            let tls = ClientConnection::new(Arc::new(tls_config(info, mode)?), name)
-                .map_err(connection_failure_error)?;
+            let tls =
+                ClientConnection::new(Arc::new(tls_config(info)?), name).map_err(connection_failure_error)?;
             Ok(Box::new(StreamOwned::new(tls, socket)))
         }
         _ => Err(protocol_violation_error()),
@@ -146,18 +186,22 @@ fn set_socket_options(socket: &Socket, info: &ConnectionInfo) -> PgResult<()> {
     socket.set_tcp_nodelay(true).and(socket.set_tcp_user_timeout(timeout)).map_err(connection_failure_error)
 }
 
-fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
+fn tls_config(info: &ConnectionInfo) -> PgResult<ClientConfig> {
+    let mode = ssl_mode(info);
     let provider = Arc::new(crypto::ring::default_provider());
-    let trusted_certificates = info.get("sslrootcert").map(read_certificates).transpose()?;
-    if trusted_certificates.is_none() && mode.starts_with("verify") {
-        return Err(connection_failure_error(format!("sslmode {mode} needs sslrootcert")));
-    }
+    let trusted_certificates = match (info.get("sslrootcert"), mode.starts_with("verify")) {
+        (Some(SYSTEM_ROOTS), _) => Some(rustls_native_certs::load_native_certs().certs),
+        (Some(path), false) if matches!(std::fs::exists(path), Ok(false)) => None,
+        (Some(path), _) => Some(read_certificates(path)?),
+        (None, true) => return Err(connection_failure_error(format!("sslmode {mode} needs sslrootcert"))),
+        (None, false) => None,
+    };
     let verifier = CertificateVerifier {
         trusted_certificates,
         checks_host_name: mode == "verify-full",
         algorithms: provider.signature_verification_algorithms,
     };
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(connection_failure_error)?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
@@ -167,7 +211,10 @@ fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
             let key = read_pem_file(info.get("sslkey").unwrap_or(path), |bytes| {
                 PrivateKeyDer::from_pem_slice(bytes).ok()
             })?;
-            builder.with_client_auth_cert(read_certificates(path)?, key).map_err(connection_failure_error)?
+            // The usual constructor compares the key with the certificate, which fails for X.509 version 1.
+            let key = provider.key_provider.load_private_key(key).map_err(connection_failure_error)?;
+            let certified = CertifiedKey::new(read_certificates(path)?, key);
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified)))
         }
     };
     config.enable_sni = info.get("sslsni") != Some("0");
@@ -175,7 +222,12 @@ fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
 }
 
 fn read_certificates(path: &str) -> PgResult<Vec<CertificateDer<'static>>> {
-    read_pem_file(path, |bytes| CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().ok())
+    read_pem_file(path, |bytes| {
+        CertificateDer::pem_slice_iter(bytes)
+            .collect::<Result<Vec<_>, _>>()
+            .ok()
+            .filter(|all| !all.is_empty())
+    })
 }
 
 /// Reads and parses a PEM file. The error reveals nothing about the file's contents, because any foreign server's owner
@@ -187,62 +239,4 @@ fn read_pem_file<T>(path: &str, parse: impl FnOnce(&[u8]) -> Option<T>) -> PgRes
         .filter(|file| file.is_file() && (1..MAX_PEM_FILE_BYTES).contains(&file.len()));
     file.and_then(|_| parse(&std::fs::read(path).ok()?))
         .ok_or_else(|| connection_failure_error(format!("could not read PEM file \"{path}\"")))
-}
-
-/// Verifies the server's certificate to the extent that `sslmode` requires.
-#[derive(Debug)]
-struct CertificateVerifier {
-    trusted_certificates: Option<Vec<CertificateDer<'static>>>,
-    checks_host_name: bool,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for CertificateVerifier {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        if let Some(trusted) = &self.trusted_certificates {
-            let (parsed, mut roots) =
-                (rustls::server::ParsedCertificate::try_from(own)?, RootCertStore::empty());
-            roots.add_parsable_certificates(trusted.iter().cloned());
-            rustls::client::verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &roots,
-                chain,
-                now,
-                self.algorithms.all,
-            )?;
-            if self.checks_host_name {
-                rustls::client::verify_server_name(&parsed, name)?;
-            }
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        own: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls12_signature(message, own, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        own: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls13_signature(message, own, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }

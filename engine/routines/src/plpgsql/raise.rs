@@ -65,7 +65,10 @@ impl Machine<'_> {
             _ => code::SUCCESSFUL_COMPLETION,
         });
         let message = message.or(shown).unwrap_or_else(|| code.as_str().to_string());
-        let report = given.into_iter().fold(PgError::report(severity, code, message), with_option);
+        let report = given
+            .into_iter()
+            .fold(PgError::report(severity, code, message), with_option)
+            .routine("exec_stmt_raise");
         if raise.level == RaiseLevel::Exception {
             return Err(report);
         }

@@ -1,12 +1,14 @@
 //! Formats one log entry as text, CSV or JSON.
 
 use super::files::{self, Format};
+use super::pieces::{Piece, write_pieces};
+use crate::error_routines::routine_of;
 use chrono::{DateTime, FixedOffset};
 use redoubt_error::{PgError, Report, Severity, code};
 use redoubt_functions::timestamp;
 use redoubt_statement::settings::{Parameter, Settings, zone_by_name};
+use std::borrow::Cow;
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -80,7 +82,7 @@ pub(super) struct LogEntry<'a> {
 }
 
 /// Whether a severity is at or above a setting's level. For the log, LOG ranks between ERROR and FATAL.
-fn meets_log_level(severity: Severity, level: &str) -> bool {
+pub(super) fn meets_log_level(severity: Severity, level: &str) -> bool {
     const SEVERITY_ORDER: [&str; 7] = ["info", "notice", "warning", "error", "log", "fatal", "panic"];
     let rank = |name: &str| SEVERITY_ORDER.iter().position(|known| known.eq_ignore_ascii_case(name));
     rank(severity.as_str()) >= rank(level)
@@ -103,6 +105,10 @@ pub(super) fn format_time(settings: &Settings, at_us: i64, pattern: &str) -> Str
         Some(Ok(())) => text,
         _ => pattern.to_string(),
     }
+}
+
+fn plain<'t>(value: Option<impl ToString>) -> Option<Piece<'t>> {
+    value.map(|value| Piece::Plain(value.to_string().into()))
 }
 
 /// Converts a byte offset in a text to a 1-based character position.
@@ -138,7 +144,7 @@ impl<'a> LogEntry<'a> {
         };
         if !is_written {
             // A failure to write the log must not fail the statement.
-            let _written = std::io::stderr().write_all(self.format_text().as_bytes());
+            let _written = write_pieces(std::io::stderr().lock(), &self.format_text());
         }
     }
 
@@ -147,28 +153,33 @@ impl<'a> LogEntry<'a> {
         let number = self.line_numbers.structured_entries.fetch_add(1, Ordering::Relaxed) + 1;
         let mut is_written = true;
         for format in Format::ALL.into_iter().filter(|format| format.is_enabled(self.settings)) {
-            let text = match format {
+            let pieces = match format {
                 Format::Text => self.format_text(),
                 Format::Csv => self.format_csv(number),
                 Format::Json => self.format_json(number),
             };
-            is_written &= files::append_to_log_file(format, &text);
+            is_written &= files::append_to_log_file(format, &pieces);
         }
         is_written
     }
 
-    fn format_text(&self) -> String {
-        let (report, mut out) = (self.report, String::new());
-        let mut line = |label: &str, text: &str| {
+    fn format_text(&self) -> Vec<Piece<'_>> {
+        let report = self.report;
+        let mut out = Vec::new();
+        let mut line = |label: &str, text| {
             let number = self.line_numbers.text_lines.fetch_add(1, Ordering::Relaxed) + 1;
-            // Indent continuation lines, so that a client cannot forge a log line.
-            out += &format!("{}{label}:  {text}", self.format_line_prefix(number)).replace('\n', "\n\t");
-            out.push('\n');
+            out.push(Piece::Indented(format!("{}{label}:  ", self.format_line_prefix(number)).into()));
+            out.extend::<Vec<_>>(text);
+            out.push(Piece::Plain("\n".into()));
         };
         let state = if self.is_verbose() { format!("{}: ", report.code) } else { String::new() };
         let position = self.position().or(self.internal_position());
         let position = position.map_or(String::new(), |at| format!(" at character {at}"));
-        line(report.severity.as_str(), &format!("{state}{}{position}", report.message));
+        let message = Piece::Indented(report.message.as_str().into());
+        line(
+            report.severity.as_str(),
+            vec![Piece::Plain(state.into()), message, Piece::Plain(position.into())],
+        );
         if self.settings.text(Parameter::LogErrorVerbosity) != "terse" {
             let more = [
                 ("DETAIL", report.detail.as_deref()),
@@ -177,11 +188,15 @@ impl<'a> LogEntry<'a> {
                 ("CONTEXT", report.context.as_deref()),
             ];
             for (label, text) in more {
-                text.into_iter().for_each(|text| line(label, text));
+                text.into_iter().for_each(|text| line(label, vec![Piece::Indented(text.into())]));
             }
         }
-        self.location().into_iter().for_each(|location| line("LOCATION", &location));
-        self.statement_to_log().into_iter().for_each(|statement| line("STATEMENT", statement));
+        self.location()
+            .into_iter()
+            .for_each(|location| line("LOCATION", vec![Piece::Plain(location.into())]));
+        self.statement_to_log()
+            .into_iter()
+            .for_each(|statement| line("STATEMENT", vec![Piece::Indented(statement.into())]));
         out
     }
 
@@ -233,28 +248,27 @@ impl<'a> LogEntry<'a> {
     }
 
     /// Formats the entry as CSV, with PostgreSQL's 26 columns.
-    fn format_csv(&self, number: u64) -> String {
+    fn format_csv(&self, number: u64) -> Vec<Piece<'_>> {
+        fn quoted<'t>(text: Option<impl Into<Cow<'t, str>>>) -> Option<Piece<'t>> {
+            text.map(|text| Piece::CsvString(text.into()))
+        }
         let (report, origin, client) = (self.report, &self.process, self.process.client.as_ref());
-        let quoted = |text: Option<&str>| {
-            text.map_or(String::new(), |text| format!("\"{}\"", text.replace('"', "\"\"")))
-        };
-        let plain = |number: Option<usize>| number.map_or(String::new(), |number| number.to_string());
         let peer = client
             .map(|client| client.address.map_or(client.host(), |(host, port)| format!("{host}:{port}")));
         let columns = [
-            self.format_timestamp(self.at_us, TIME_FORMAT_MILLISECONDS),
+            plain(Some(self.format_timestamp(self.at_us, TIME_FORMAT_MILLISECONDS))),
             quoted(self.user()),
             quoted(self.database()),
-            origin.pid.to_string(),
-            quoted(peer.as_deref()),
-            self.session_id(),
-            number.to_string(),
-            quoted(self.command_tag().as_deref()),
-            self.format_timestamp(origin.started_us, TIME_FORMAT_SECONDS),
-            self.virtual_xid().unwrap_or_default(),
-            origin.xid.to_string(),
-            report.severity.as_str().to_string(),
-            report.code.to_string(),
+            plain(Some(origin.pid)),
+            quoted(peer),
+            plain(Some(self.session_id())),
+            plain(Some(number)),
+            quoted(self.command_tag()),
+            plain(Some(self.format_timestamp(origin.started_us, TIME_FORMAT_SECONDS))),
+            plain(self.virtual_xid()),
+            plain(Some(origin.xid)),
+            plain(Some(report.severity.as_str())),
+            plain(Some(report.code)),
             quoted(Some(&report.message)),
             quoted(report.detail.as_deref()),
             quoted(report.hint.as_deref()),
@@ -263,65 +277,67 @@ impl<'a> LogEntry<'a> {
             quoted(report.context.as_deref()),
             quoted(self.statement_to_log()),
             plain(self.statement_to_log().and(self.position())),
-            quoted(self.location().as_deref()),
+            quoted(self.location()),
             quoted(Some(client.map_or("", |client| &client.application))),
             quoted(Some(origin.backend_type)),
             // There are no parallel workers, so `leader_pid` is always empty.
-            String::new(),
-            self.query_id().to_string(),
+            None,
         ];
-        columns.join(",") + "\n"
+        let pieces = columns.into_iter().flat_map(|column| [column, Some(Piece::Plain(",".into()))]);
+        pieces.chain([plain(Some(self.query_id())), plain(Some('\n'))]).flatten().collect()
     }
 
     /// Formats the entry as JSON. It uses PostgreSQL's keys in PostgreSQL's order, because tools recognize the format
     /// by them. Keys without a value are omitted.
-    fn format_json(&self, number: u64) -> String {
-        fn to_json_value(value: Option<impl Into<serde_json::Value>>) -> Option<serde_json::Value> {
-            value.map(Into::into)
+    fn format_json(&self, number: u64) -> Vec<Piece<'_>> {
+        fn quoted<'t>(text: Option<impl Into<Cow<'t, str>>>) -> Option<Piece<'t>> {
+            text.map(|text| Piece::JsonString(text.into()))
         }
         let (report, origin, client) = (self.report, &self.process, self.process.client.as_ref());
         let source = self.is_verbose().then_some(&report.source);
         let fields = [
-            ("timestamp", to_json_value(Some(self.format_timestamp(self.at_us, TIME_FORMAT_MILLISECONDS)))),
-            ("user", to_json_value(self.user())),
-            ("dbname", to_json_value(self.database())),
-            ("pid", to_json_value(Some(origin.pid))),
-            ("remote_host", to_json_value(client.map(LoggedClient::host))),
-            ("remote_port", to_json_value(client.and_then(|client| client.address).map(|(_, port)| port))),
-            ("session_id", to_json_value(Some(self.session_id()))),
-            ("line_num", to_json_value(Some(number))),
-            ("ps", to_json_value(self.command_tag())),
-            (
-                "session_start",
-                to_json_value(Some(self.format_timestamp(origin.started_us, TIME_FORMAT_SECONDS))),
-            ),
-            ("vxid", to_json_value(self.virtual_xid())),
-            ("txid", to_json_value(Some(origin.xid))),
-            ("error_severity", to_json_value(Some(report.severity.as_str()))),
+            ("timestamp", quoted(Some(self.format_timestamp(self.at_us, TIME_FORMAT_MILLISECONDS)))),
+            ("user", quoted(self.user())),
+            ("dbname", quoted(self.database())),
+            ("pid", plain(Some(origin.pid))),
+            ("remote_host", quoted(client.map(LoggedClient::host))),
+            ("remote_port", plain(client.and_then(|client| client.address).map(|(_, port)| port))),
+            ("session_id", quoted(Some(self.session_id()))),
+            ("line_num", plain(Some(number))),
+            ("ps", quoted(self.command_tag())),
+            ("session_start", quoted(Some(self.format_timestamp(origin.started_us, TIME_FORMAT_SECONDS)))),
+            ("vxid", quoted(self.virtual_xid())),
+            ("txid", plain(Some(origin.xid))),
+            ("error_severity", quoted(Some(report.severity.as_str()))),
             (
                 "state_code",
-                to_json_value((report.code != code::SUCCESSFUL_COMPLETION).then(|| report.code.as_str())),
+                quoted((report.code != code::SUCCESSFUL_COMPLETION).then(|| report.code.as_str())),
             ),
-            ("message", to_json_value(Some(report.message.as_str()))),
-            ("detail", to_json_value(report.detail.as_deref())),
-            ("hint", to_json_value(report.hint.as_deref())),
-            ("internal_query", to_json_value(self.internal_query())),
-            ("internal_position", to_json_value(self.internal_position())),
-            ("context", to_json_value(report.context.as_deref())),
-            ("statement", to_json_value(self.statement_to_log())),
-            ("cursor_position", to_json_value(self.statement_to_log().and(self.position()))),
-            ("func_name", to_json_value(source.map(|source| source.routine()))),
-            ("file_name", to_json_value(source.map(|source| source.file()))),
-            ("file_line_num", to_json_value(source.map(|source| source.line()))),
+            ("message", quoted(Some(&report.message))),
+            ("detail", quoted(report.detail.as_deref())),
+            ("hint", quoted(report.hint.as_deref())),
+            ("internal_query", quoted(self.internal_query())),
+            ("internal_position", plain(self.internal_position())),
+            ("context", quoted(report.context.as_deref())),
+            ("statement", quoted(self.statement_to_log())),
+            ("cursor_position", plain(self.statement_to_log().and(self.position()))),
+            ("func_name", quoted(source.map(|_| routine_of(report)))),
+            ("file_name", quoted(source.map(|source| source.file()))),
+            ("file_line_num", plain(source.map(|source| source.line()))),
             (
                 "application_name",
-                to_json_value(client.map(|client| &*client.application).filter(|name| !name.is_empty())),
+                quoted(client.map(|client| &*client.application).filter(|name| !name.is_empty())),
             ),
-            ("backend_type", to_json_value(Some(origin.backend_type))),
-            ("query_id", to_json_value(Some(self.query_id()))),
+            ("backend_type", quoted(Some(origin.backend_type))),
+            ("query_id", plain(Some(self.query_id()))),
         ];
-        let pairs = fields.into_iter().filter_map(|(key, value)| Some(format!("\"{key}\":{}", value?)));
-        format!("{{{}}}\n", Vec::from_iter(pairs).join(","))
+        let mut pieces = Vec::new();
+        for (key, value) in fields.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+            let before = if pieces.is_empty() { '{' } else { ',' };
+            pieces.extend([Piece::Plain(format!("{before}\"{key}\":").into()), value]);
+        }
+        pieces.push(Piece::Plain("}\n".into()));
+        pieces
     }
 
     fn format_timestamp(&self, at_us: i64, pattern: &str) -> String {
@@ -350,13 +366,13 @@ impl<'a> LogEntry<'a> {
 
     fn location(&self) -> Option<String> {
         let source = &self.report.source;
-        self.is_verbose().then(|| format!("{}, {}:{}", source.routine(), source.file(), source.line()))
+        self.is_verbose().then(|| format!("{}, {}:{}", routine_of(self.report), source.file(), source.line()))
     }
 
     fn statement_to_log(&self) -> Option<&str> {
         let is_wanted =
             meets_log_level(self.report.severity, self.settings.text(Parameter::LogMinErrorStatement));
-        (is_wanted && !self.statement.is_empty()).then_some(self.statement)
+        (is_wanted && !self.statement.is_empty() && !self.report.hides_statement).then_some(self.statement)
     }
 
     fn position(&self) -> Option<usize> {

@@ -2,6 +2,7 @@
 //! that is due.
 
 use super::entry::{SECOND_US, format_time, log_timezone_at};
+use super::pieces::{Piece, write_pieces};
 use crate::instance::Instance;
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, code};
@@ -58,25 +59,30 @@ struct LogFile {
 impl LogFile {
     /// Appends an entry completely or not at all. A partial entry, as left by a full disk, would make the later entries
     /// unreadable.
-    fn append(&mut self, entry: &[u8]) -> bool {
-        let mut written = 0;
-        while written < entry.len() {
-            match self.file.write(&entry[written..]) {
-                Ok(count @ 1..) => written += count,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                _ => {
-                    if written > 0
-                        && let Ok(metadata) = self.file.metadata()
-                    {
-                        // Ignore failure, because a device cannot be truncated.
-                        let _cut = self.file.set_len(metadata.len().saturating_sub(written as u64));
-                    }
-                    return false;
-                }
-            }
+    fn append(&mut self, entry: &[Piece<'_>]) -> bool {
+        let before_bytes = self.size_bytes;
+        if write_pieces(&mut *self, entry).is_ok() {
+            return true;
         }
-        self.size_bytes += written as u64;
-        true
+        let written = self.size_bytes - before_bytes;
+        if written > 0
+            && let Ok(metadata) = self.file.metadata()
+        {
+            // Ignore failure, because a device cannot be truncated.
+            let _cut = self.file.set_len(metadata.len().saturating_sub(written));
+        }
+        self.size_bytes = before_bytes;
+        false
+    }
+}
+
+impl Write for LogFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes).inspect(|count| self.size_bytes += *count as u64)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -107,11 +113,11 @@ impl Instance {
     }
 }
 
-/// Appends text to the file of a format. Returns false if there is no such file or the write failed.
-pub(super) fn append_to_log_file(format: Format, text: &str) -> bool {
+/// Appends an entry to the file of a format. Returns false if there is no such file or the write failed.
+pub(super) fn append_to_log_file(format: Format, entry: &[Piece<'_>]) -> bool {
     with_collector(|collector| {
         collector.rotate_if_due(format);
-        collector.files[format as usize].as_mut().is_some_and(|log| log.append(text.as_bytes()))
+        collector.files[format as usize].as_mut().is_some_and(|log| log.append(entry))
     })
     .unwrap_or(false)
 }

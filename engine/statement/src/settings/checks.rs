@@ -15,6 +15,16 @@ const MAX_SCRAM_ITERATIONS: i64 = 1_000_000;
 /// The locales that release 0.5.0 accepted.
 const LEGACY_LOCALE_NAMES: &[&str] = &["C", "en_US.UTF-8", "", "POSIX", "C.UTF-8"];
 
+/// Replaces the bytes that are not printable ASCII, so that a name can be written into the log.
+fn printable_ascii(text: &str) -> String {
+    let replace = |byte: u8| match byte {
+        b' '..=b'~' => char::from(byte).to_string(),
+        _ if redoubt_version::Behavior::EscapedApplicationName.is_enabled() => format!("\\x{byte:02x}"),
+        _ => "?".into(),
+    };
+    text.bytes().map(replace).collect()
+}
+
 impl Settings {
     /// Returns the superuser-only parameters that the session has changed.
     pub fn changed_superuser_parameters(&self) -> Vec<Parameter> {
@@ -41,6 +51,7 @@ impl Settings {
             _ if parameter.is_hint_plan_parameter() => {
                 check_hint_value(parameter, text).or_else(|_| value::parse(definition, definition.default))
             }
+            Parameter::ApplicationName | Parameter::ClusterName => Ok(Value::Text(printable_ascii(text))),
             Parameter::CreateroleSelfGrant => check_word_list(definition, text, &["set", "inherit"]),
             Parameter::LogDestination => check_log_destination(definition, text),
             Parameter::LogConnections if definition.kind == ParameterKind::Text => {

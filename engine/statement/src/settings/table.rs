@@ -183,7 +183,7 @@ parameters! {
     HnswEfSearch "hnsw.ef_search" ParameterKind::Int(1, 1000, Unit::None), "40", User, [], "Customized Options", "Initial size of the candidate list for an HNSW index search.";
     HnswIterativeScan "hnsw.iterative_scan" ParameterKind::Enum(&["off", "relaxed_order", "strict_order"]), "strict_order", User, [], "Customized Options", "Whether an HNSW index search widens when more rows are needed.";
     HnswMaxScanTuples "hnsw.max_scan_tuples" ParameterKind::Int(1, MAX_INT, Unit::None), "2147483647", User, [], "Customized Options", "Maximum number of candidates to which an HNSW index search widens.";
-    HotStandby "hot_standby" ParameterKind::Bool, "on", Postmaster, [NoEffect], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
+    HotStandby "hot_standby" ParameterKind::RestrictedTo(&ParameterKind::Bool, &["on"]), "on", Postmaster, [], "Replication / Standby Servers", "Whether readers and standbys accept queries; they always do.";
     HotStandbyFeedback "hot_standby_feedback" ParameterKind::Bool, "off", Sighup, [NoEffect], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
     HugePageSize "huge_page_size" ParameterKind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [NoEffect], "Resource Usage / Memory", SHARED_MEMORY_NO_EFFECT_NOTE;
     HugePages "huge_pages" ParameterKind::Enum(&["off", "on", "try"]), "try", Postmaster, [], "Resource Usage / Memory", "Whether the server uses transparent huge pages; try leaves that to the kernel.";
@@ -329,7 +329,7 @@ parameters! {
     PreAuthDelay "pre_auth_delay" ParameterKind::Int(0, 60, Unit::S), "0", Sighup, [NotInSample NoEffect], "Developer Options", DEBUGGING_NO_EFFECT_NOTE;
     PrimaryConninfo "primary_conninfo" ParameterKind::RestrictedTo(&ParameterKind::Text, &[""]), "", Sighup, [SuperuserOnly], "Replication / Standby Servers", "The server that a standby follows.";
     PrimarySlotName "primary_slot_name" ParameterKind::Text, "", Sighup, [NoEffect], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
-    PromoteTriggerFile "promote_trigger_file" ParameterKind::Text, "", Sighup, [NoEffect RemovedIn18], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
+    PromoteTriggerFile "promote_trigger_file" ParameterKind::RestrictedTo(&ParameterKind::Text, &[""]), "", Sighup, [RemovedIn18], "Replication / Standby Servers", "A file whose appearance promotes a standby; use redoubt ctl promote.";
     QuoteAllIdentifiers "quote_all_identifiers" ParameterKind::Bool, "off", User, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Quotes every identifier in generated SQL.";
     RandomPageCost "random_page_cost" ParameterKind::Real(0.0, f64::MAX, Unit::None), "4", User, [Explain], "Query Tuning / Planner Cost Constants", "Cost of a page read out of sequence.";
     RdsExtensions "rds.extensions" ParameterKind::Text, "aurora_stat_utils", User, [], "Customized Options", "Tells AWS's drivers that aurora_replica_status() lists the instances.";
@@ -337,7 +337,7 @@ parameters! {
     RdsRestrictPasswordCommands "rds.restrict_password_commands" ParameterKind::Bool, "off", Sighup, [], "Customized Options", "Whether setting passwords and their expiry needs the role rds_password.";
     RecoveryEndCommand "recovery_end_command" ParameterKind::Text, "", Sighup, [NoEffect], "Write-Ahead Log / Archive Recovery", REPLICATION_NO_EFFECT_NOTE;
     RecoveryInitSyncMethod "recovery_init_sync_method" ParameterKind::Enum(&["fsync", "syncfs"]), "fsync", Sighup, [NoEffect], "Error Handling", WAL_NO_EFFECT_NOTE;
-    RecoveryMinApplyDelay "recovery_min_apply_delay" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", Sighup, [NoEffect], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
+    RecoveryMinApplyDelay "recovery_min_apply_delay" ParameterKind::RestrictedTo(&ParameterKind::Int(0, MAX_INT, Unit::Ms), &["0"]), "0", Sighup, [], "Replication / Standby Servers", "How long a standby stays behind; to undo a mistake, restore or backtrack.";
     RecoveryPrefetch "recovery_prefetch" ParameterKind::Enum(&["off", "on", "try"]), "try", Sighup, [NoEffect], "Write-Ahead Log / Recovery", REPLICATION_NO_EFFECT_NOTE;
     RecoveryTarget "recovery_target" ParameterKind::RestrictedTo(&ParameterKind::Text, &[""]), "", Postmaster, [], "Write-Ahead Log / Recovery Target", "Where recovery stops; it always goes to the end.";
     RecoveryTargetAction "recovery_target_action" ParameterKind::Enum(&["pause", "promote", "shutdown"]), "pause", Postmaster, [NoEffect], "Write-Ahead Log / Recovery Target", REPLICATION_NO_EFFECT_NOTE;
@@ -455,7 +455,7 @@ parameters! {
     SslCrlDir "ssl_crl_dir" ParameterKind::RestrictedTo(&ParameterKind::Text, &[""]), "", Sighup, [], "Connections and Authentication / SSL", "Directory of revoked certificates.";
     SslCrlFile "ssl_crl_file" ParameterKind::Text, "", Sighup, [], "Connections and Authentication / SSL", "File of revoked certificates.";
     SslDhParamsFile "ssl_dh_params_file" ParameterKind::Text, "", Sighup, [SuperuserOnly NoEffect], "Connections and Authentication / SSL", MISSING_FEATURE_NO_EFFECT_NOTE;
-    SslEcdhCurve "ssl_ecdh_curve" ParameterKind::Text, "prime256v1", Sighup, [SuperuserOnly NoEffect], "Connections and Authentication / SSL", MISSING_FEATURE_NO_EFFECT_NOTE;
+    SslEcdhCurve "ssl_ecdh_curve" ParameterKind::RestrictedTo(&ParameterKind::Text, &["prime256v1", "X25519:prime256v1"]), "prime256v1", Sighup, [SuperuserOnly], "Connections and Authentication / SSL", "Groups for the key exchange; X25519, P-256 and P-384 are always offered.";
     SslKeyFile "ssl_key_file" ParameterKind::Text, "server.key", Sighup, [], "Connections and Authentication / SSL", "The certificate's private key, from the data directory if relative.";
     SslLibrary "ssl_library" ParameterKind::Text, "rustls", Internal, [NotInSample], "Preset Options", "What encrypts connections.";
     SslMaxProtocolVersion "ssl_max_protocol_version" ParameterKind::RestrictedTo(&ParameterKind::Enum(&["", "TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"]), &["", "TLSv1.3"]), "", Sighup, [SuperuserOnly], "Connections and Authentication / SSL", "Newest version of TLS.";

@@ -79,6 +79,15 @@ fn store_works_on_a_real_etcd() {
     wait_until(|| store.read("a").is_ok());
     check_store(&store);
 
+    // A conflict is reported without reading old revisions, which etcd may have compacted.
+    let revision = store.compare_and_set("newest", None, b"").expect("set");
+    let compaction = format!(r#"{{"revision": "{revision}", "physical": true}}"#);
+    let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
+    agent.post(format!("{clients}/v3/kv/compaction")).send(compaction).expect("compacted");
+    let access = EtcdCredentials { user: Some("root:secret".into()), ..EtcdCredentials::default() };
+    let with_password = Etcd::new(&format!("etcd://127.0.0.1:{port}"), &access).expect("a URL");
+    assert_eq!(with_password.compare_and_set("a", None, b""), Err(MetadataError::Conflict));
+
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let other = format!("etcd://{},127.0.0.1:{port}/other", silent.local_addr().expect("bound"));
     assert_eq!(connect(&other).expect("a URL").read("a"), Ok(None));
