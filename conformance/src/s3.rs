@@ -291,10 +291,7 @@ fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> 
     server.write_all(&[head.replacen("\r\n", "\r\nConnection: close\r\n", 1).as_bytes(), &body].concat())?;
     match link {
         ProxyMode::TruncateUploads if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
-        ProxyMode::ForgetCompletedUploads if request.starts_with("POST") && request.contains("uploadId=") => {
-            io::copy(&mut server, &mut io::sink())?;
-            write!(client, "HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n").map(|()| 0)
-        }
+        ProxyMode::ForgetCompletedUploads if is_completion(request) => answer_not_found(server, client),
         ProxyMode::DropUploadResponses if is_upload => io::copy(&mut server, &mut io::sink()),
         ProxyMode::CountTraffic(_) => forward_and_count(server, client, body.len(), &mut state()),
         ProxyMode::TruncateResponses => io::copy(&mut server.take(4096), &mut client),
@@ -320,4 +317,14 @@ fn forward_and_count(
         traffic.bytes += sent_bytes as u64 + answer_bytes;
     }
     Ok(answer_bytes)
+}
+
+fn is_completion(request: &str) -> bool {
+    request.starts_with("POST") && request.contains("uploadId=")
+}
+
+/// Waits for the store's response, and sends the client another.
+fn answer_not_found(mut server: TcpStream, mut client: &TcpStream) -> io::Result<u64> {
+    io::copy(&mut server, &mut io::sink())?;
+    write!(client, "HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n").map(|()| 0)
 }

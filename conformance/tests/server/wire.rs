@@ -93,7 +93,10 @@ fn an_invalid_startup_packet_closes_the_connection() {
     for (bytes, expect) in table {
         let mut client = RawClient::connect(server.port);
         client.send_bytes(bytes);
-        client.shut_down_writes();
+        // A client that has closed its side is not recognised as the server's owner, and would be asked for a password.
+        if bytes[..] != long[..] {
+            client.shut_down_writes();
+        }
         let error = last_error(&client.read_until_closed());
         let fits = match (&error, expect) {
             (Some(error), Some(expect)) => error.starts_with(expect),

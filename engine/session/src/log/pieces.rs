@@ -1,5 +1,5 @@
-//! Writes a log entry without building it in memory. A client chooses the size of a message, and escapes can multiply it
-//! by six.
+//! Writes a log entry without building it in memory. A client chooses the size of a message, and escapes can multiply
+//! it by six.
 
 use std::borrow::Cow;
 use std::io::{self, BufWriter, Write};

@@ -37,7 +37,10 @@ impl Settings {
 
     /// Parses and validates a value, applying the parameter's own check if its values have a structured format.
     pub fn check_value(&self, parameter: Parameter, text: &str) -> PgResult<Value> {
-        self.check_value_with_definition(parameter, parameter.definition(), text)
+        match parameter {
+            Parameter::ApplicationName | Parameter::ClusterName => Ok(Value::Text(printable_ascii(text))),
+            _ => self.check_value_with_definition(parameter, parameter.definition(), text),
+        }
     }
 
     pub(super) fn check_value_with_definition(
@@ -51,7 +54,6 @@ impl Settings {
             _ if parameter.is_hint_plan_parameter() => {
                 check_hint_value(parameter, text).or_else(|_| value::parse(definition, definition.default))
             }
-            Parameter::ApplicationName | Parameter::ClusterName => Ok(Value::Text(printable_ascii(text))),
             Parameter::CreateroleSelfGrant => check_word_list(definition, text, &["set", "inherit"]),
             Parameter::LogDestination => check_log_destination(definition, text),
             Parameter::LogConnections if definition.kind == ParameterKind::Text => {
