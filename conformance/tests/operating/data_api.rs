@@ -121,7 +121,8 @@ fn errors_name_their_cause() {
 #[test]
 fn a_key_ends_with_its_role() {
     let (server, app) = start_server_and_client(&[]);
-    server.psql("REVOKE ALL ON t FROM app; BEGIN; DROP ROLE app; ROLLBACK");
+    server.psql("REVOKE ALL ON t FROM app");
+    server.psql("BEGIN; DROP ROLE app; ROLLBACK");
     app.execute("SELECT 1").unwrap();
     let mut earlier = app;
     for removal in ["DROP ROLE app", "ALTER ROLE app RENAME TO former", "DROP ROLE app"] {
