@@ -793,7 +793,6 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN17redoubt_statement5scope9relations110_$LT$impl$u20$redoubt_exec..context..SessionInterface$u20$for$u20$redoubt_statement..scope..StatementScope$GT$4open17h*
 .text._ZN17redoubt_statement6in_use21StatementRegistration13mark_complete17h*
 .text._ZN17redoubt_statement6in_use61_$LT$impl$u20$redoubt_statement..transaction..Transaction$GT$22check_statements_ended17h*
-.text._ZN17redoubt_statement6strict61_$LT$impl$u20$redoubt_statement..transaction..Transaction$GT$19strict_mode_rejects17h*
 .text._ZN17redoubt_statement7running16RunningStatement16finish_with_text17h*
 .text._ZN17redoubt_statement7running16RunningStatement3new17h*
 .text._ZN17redoubt_statement8settings8Settings4bool17h*

@@ -2,7 +2,7 @@
 \pset format unaligned
 \pset tuples_only on
 \set VERBOSITY terse
-set redoubt.strict = on;
+-- A queue of jobs.
 create table jobs (id int primary key, state int);
 insert into jobs select g, 0 from generate_series(1, 70) g;
 create sequence computed;

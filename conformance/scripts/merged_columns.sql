@@ -1,4 +1,4 @@
--- start: -c redoubt.strict=on
+-- The columns of a join.
 -- Columns that USING and NATURAL merge from sides of unequal types.
 CREATE EXTENSION citext;
 CREATE DOMAIN code AS int;

@@ -1,4 +1,4 @@
--- start: --postgres-version 18 -c redoubt.strict=on
+-- start: --postgres-version 18
 -- Where errors point.
 CREATE TABLE t (n int, twice int GENERATED ALWAYS AS (n * 2) STORED, note text);
 TABLE t OFFSET 1 FETCH NEXT ROW WITH TIES;

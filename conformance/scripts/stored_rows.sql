@@ -112,7 +112,7 @@ do $$ declare r record; bytes int := 0; begin
   raise notice '%', bytes;
 end $$;
 -- temp_file_limit.
-set temp_file_limit = '100kB'; set redoubt.strict = on;
+set temp_file_limit = '100kB';
 select count(*) from by_query();
 select count(*) from by_sql();
 insert into target table source;

@@ -115,8 +115,7 @@ impl ContribSuite {
         if self.name == "pg_stat_statements" {
             target.settings = &["shared_preload_libraries=pg_stat_statements"];
         }
-        let mut run =
-            SuiteRun::start(suite, target.with_strict_mode(), home.join("output"), "contrib_regression")?;
+        let mut run = SuiteRun::start(suite, target, home.join("output"), "contrib_regression")?;
         if SUITES_WITHOUT_PROXY.contains(&self.name) {
             run = run.without_proxy();
         }

@@ -34,7 +34,7 @@ impl PostgisSuite {
     /// Downloads the suite if necessary, and starts a server.
     pub fn start() -> Result<PostgisSuite, String> {
         let (suite_dir, work_dir) = (fetch_package("postgis-suite")?, scratch_dir("postgis-suite"));
-        let server = Server::start_with(&work_dir.join("data"), unused_port(), &["-c", "redoubt.strict=on"]);
+        let server = Server::start_with(&work_dir.join("data"), unused_port(), &[]);
         server.psql("CREATE EXTENSION postgis");
         Ok(PostgisSuite { suite_dir, work_dir, server })
     }

@@ -43,8 +43,6 @@ pub struct Score {
     pub commit: String,
     /// The results of the files, in schedule order.
     pub files: Vec<FileScore>,
-    /// The number of files that pass in a second run with `redoubt.strict` off.
-    pub files_passed_without_strict: usize,
     /// The name of each isolation spec, and whether it passed.
     pub spec_results: Vec<(String, bool)>,
     /// The number of specs in which the server died.
@@ -188,7 +186,6 @@ impl Score {
             "suite": self.version,
             "commit": self.commit,
             "files_passed": self.files_passed(),
-            "files_passed_without_strict": self.files_passed_without_strict,
             "files_total": self.files.len(),
             "statements_matched": matched,
             "statements_total": total,
@@ -234,14 +231,13 @@ impl Score {
         let (matched, total) = self.statement_counts();
         let _written = write!(
             out,
-            "\nPostgreSQL's suite {} against {}\nfiles       {:>6} / {:>6}  ({} without redoubt.strict)\n\
+            "\nPostgreSQL's suite {} against {}\nfiles       {:>6} / {:>6}\n\
              statements  {matched:>6} / {total:>6}  ({:.1} %)\n\
              specs       {:>6} / {:>6}\ncrashes {}, hangs {}, internal errors {}, wrong transaction states {}\n",
             self.version,
             self.commit,
             self.files_passed(),
             self.files.len(),
-            self.files_passed_without_strict,
             percent(matched, total),
             self.specs_passed(),
             self.spec_results.len(),

@@ -45,7 +45,6 @@ pub struct TestServer {
     pub settings: &'static [&'static str],
     /// A directory in which PostgreSQL finds locales that the system lacks.
     pub locale_dir: Option<PathBuf>,
-    is_strict: bool,
     child: Option<Child>,
     /// Whether the server's process supervises member processes.
     has_member_processes: bool,
@@ -62,7 +61,6 @@ impl TestServer {
             fsync: false,
             settings: &[],
             locale_dir: None,
-            is_strict: false,
             child: None,
             has_member_processes: false,
         }
@@ -84,16 +82,9 @@ impl TestServer {
             fsync: false,
             settings: &[],
             locale_dir: None,
-            is_strict: false,
             child: None,
             has_member_processes: false,
         }
-    }
-
-    /// Turns `redoubt.strict` on, which the tests listed in `passing/` need in order to pass.
-    pub fn with_strict_mode(mut self) -> TestServer {
-        self.is_strict = true;
-        self
     }
 
     /// Creates a fresh data directory and starts the server on it.
@@ -161,9 +152,6 @@ impl TestServer {
                     &format!("redoubt.tsearch_data={}", path_arg(&self.suite.dictionary_dir())),
                 ]);
                 command.args(["-c", "redoubt.verify_plans=on"]).args(self.suite.postgres_version_argument());
-                if self.is_strict {
-                    command.args(["-c", "redoubt.strict=on"]);
-                }
                 command.args(self.settings.iter().flat_map(|setting| ["-c", setting]));
                 command
             }

@@ -78,7 +78,7 @@ fn write_report_file(suite: &Suite, name: &str, content: &str) -> Result<(), Str
 
 fn start_suite_run(suite: &Suite, home: &Path, name: &str, database: &str) -> Result<SuiteRun, String> {
     let target = TestServer::redoubt(suite, redoubt_binary(), home.join(name), unused_port());
-    SuiteRun::start(suite, target.with_strict_mode(), home.join(format!("{name}-output")), database)
+    SuiteRun::start(suite, target, home.join(format!("{name}-output")), database)
 }
 
 /// Returns the commit under test: `REDOUBT_COMMIT` if it is set, and otherwise the commit of the checkout.
@@ -118,7 +118,6 @@ fn run_core_suites(accept: bool) -> Result<(), String> {
         todo.add(name, &expected, &file.exchanges, &compared);
         score.files.push(judged);
     }
-    score.files_passed_without_strict = count_passing_without_strict(&suite, &home, &reference)?;
     let path = home.join("differences.txt");
     std::fs::write(&path, listing).map_err(|error| format!("{}: {error}", path.display()))?;
     let mut isolation = start_suite_run(&suite, &home, "isolation", "isolation_regression")?;
@@ -148,25 +147,6 @@ fn run_schedule(suite: &Suite, mut run: SuiteRun) -> Result<Vec<FileRun>, String
         files.extend(run.run_group(group)?);
     }
     Ok(files)
-}
-
-/// Returns the number of test files that pass with the server's default settings, in which `redoubt.strict` is off.
-fn count_passing_without_strict(
-    suite: &Suite,
-    home: &Path,
-    reference: &ReferenceRecordings,
-) -> Result<usize, String> {
-    let target = TestServer::redoubt(suite, redoubt_binary(), home.join("lenient"), unused_port());
-    let mut passed = 0;
-    for file in
-        run_schedule(suite, SuiteRun::start(suite, target, home.join("lenient-output"), "regression")?)?
-    {
-        if file.crashed || file.hung {
-            println!("CRASH or HANG in {} without redoubt.strict\n{}", file.name, file.crash_log);
-        }
-        passed += usize::from(score_file(&file, &reference.expected_for_file(&file.name)?).0.passed);
-    }
-    Ok(passed)
 }
 
 /// Returns the last statement sent to the server, which is the one that caused a crash or hang.

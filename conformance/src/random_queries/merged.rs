@@ -94,10 +94,7 @@ impl RandomQueries {
         };
         let words = [("@from", &*from.text), ("@name", name), ("@cast", cast), ("@row", row), ("@x", shown)];
         let words = words.into_iter().chain([("@a", &*a), ("@b", &*b), ("@c", &*c)]);
-        let query = words
-            .fold(self.rng.expand_alternatives(template), |text, (word, value)| text.replace(word, value));
-        // Without this setting, Redoubt accepts some of the groupings that PostgreSQL rejects.
-        format!("SET LOCAL redoubt.strict = on; {query}")
+        words.fold(self.rng.expand_alternatives(template), |text, (word, value)| text.replace(word, value))
     }
 
     fn random_using_join(&mut self, depth: usize) -> FromItem {

@@ -45,7 +45,7 @@ fn the_generated_docs_are_up_to_date() {
             .expect("it runs")
             .success()
     );
-    for name in ["cli.md", "metrics.md", "redoubt-settings.md", "strict.md"] {
+    for name in ["cli.md", "metrics.md", "redoubt-settings.md"] {
         let current = fs::read_to_string(dir.join(name)).expect("it was written");
         assert!(read(&format!("docs/{name}")) == current, "docs/{name} is out of date: run `make docs`");
     }
@@ -98,7 +98,6 @@ fn the_readme_score_and_the_changelog_version_are_current() {
     let count = |name: &str| score[name].as_f64().expect("a count");
     for figure in [
         format!("{} of {} regression files", count("files_passed"), count("files_total")),
-        format!("{} files without it", count("files_passed_without_strict")),
         format!("{} of {} isolation specs", count("specs_passed"), count("specs_total")),
         format!("{} % of", (100.0 * count("statements_matched") / count("statements_total")).floor()),
     ] {

@@ -84,27 +84,13 @@ fn buffering_statements_use_less_memory_than_their_rows() {
 }
 
 #[test]
-fn buffered_rows_may_exceed_temp_file_limit_outside_strict_mode() {
-    let server = start(200, &["-cwork_mem=64kB", "-ctemp_file_limit=0"]);
-    // The inner side of a join counts against the limit in every release.
-    for holder in BUFFERING_STATEMENTS.iter().filter(|holder| !holder.contains("JOIN")) {
-        let answer = RawClient::open_session(server.port).query(&holder.replace("$rows", "200"));
-        assert_eq!(error_or_value(&answer), "200", "{holder}");
-    }
-    server.psql(
-        "CREATE MATERIALIZED VIEW m AS SELECT generate_series(1, 5000) g; CREATE UNIQUE INDEX ON m (g)",
-    );
-    server.psql("REFRESH MATERIALIZED VIEW CONCURRENTLY m");
-}
-
-#[test]
 fn buffered_rows_may_exceed_the_memory_limit() {
     run_buffering_statements(200_000, &["-credoubt.memory_limit=300MB"], 48);
 }
 
 #[test]
 fn held_cursors_share_their_files_and_reuse_the_space() {
-    let server = start(100, &["-cwork_mem=64kB", "-ctemp_file_limit=5MB", "-credoubt.strict=on"]);
+    let server = start(100, &["-cwork_mem=64kB", "-ctemp_file_limit=5MB"]);
     let mut session = RawClient::open_session(server.port);
     for number in 0..60 {
         let close = if number > 20 { format!("CLOSE c{};", number - 1) } else { String::new() };
@@ -147,7 +133,7 @@ fn a_suspended_portal_spills_its_remaining_rows_to_a_file() {
 
 #[test]
 fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
-    let server = start(8000, &["-cwork_mem=256kB", "-cwal_level=logical", "-credoubt.strict=on"]);
+    let server = start(8000, &["-cwork_mem=256kB", "-cwal_level=logical"]);
     server.psql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
     server.psql("INSERT INTO t TABLE v");
     let changes =
@@ -169,7 +155,7 @@ fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
 
 #[test]
 fn a_failed_buffering_statement_leaves_no_file() {
-    let server = start(500, &["-cwork_mem=64kB", "-ctemp_file_limit=200kB", "-credoubt.strict=on"]);
+    let server = start(500, &["-cwork_mem=64kB", "-ctemp_file_limit=200kB"]);
     let mut session = RawClient::open_session(server.port);
     for holder in BUFFERING_STATEMENTS {
         assert_eq!(error_or_value(&session.query(&holder.replace("$rows", "500"))), "53400", "{holder}");

@@ -233,37 +233,6 @@ fn a_format_3_standby_updates_its_version_file_and_reads_unbound_definitions() {
     assert_eq!(fs::read_to_string(version).expect("a cluster"), "8\nembedded\n");
 }
 
-#[test]
-fn sql_accepted_by_earlier_releases_stays_accepted_although_postgresql_rejects_it() {
-    let server = Server::start(&scratch_dir("lenient"));
-    server.psql("SET client_min_messages = fatal");
-    server.psql(
-        "CREATE TYPE e AS ENUM ('a'); CREATE DOMAIN d AS e; CREATE DOMAIN narrow AS d CHECK (VALUE = 'a')",
-    );
-    server.psql("CREATE TABLE t AS SELECT 1 AS a, 2 AS b; DO 'DECLARE r t; BEGIN SELECT t INTO r FROM t; ASSERT r.b = 2; END'");
-}
-
-#[test]
-fn a_child_table_named_like_its_parent_inherits_a_whole_row_check_constraint() {
-    let server = Server::start(&scratch_dir("namesake"));
-    server.psql("CREATE TABLE t (a int, CONSTRAINT whole CHECK (t::text <> '(1)')); CREATE SCHEMA s");
-    server.psql("CREATE TABLE s.t () INHERITS (t); INSERT INTO s.t VALUES (2)");
-    assert!(server.try_psql("INSERT INTO s.t VALUES (1)").expect_err("it is checked").contains("whole"));
-}
-
-#[test]
-fn sql_that_the_first_release_accepted_but_postgresql_rejects_still_runs() {
-    let server = Server::start(&scratch_dir("older-sql"));
-    let check = |sql, expect| assert_eq!(server.psql(sql), expect, "{sql}");
-    check("DO 'BEGIN RAISE deadlock_detected; EXCEPTION WHEN t_r_deadlock_detected THEN END'; SELECT 1", "1");
-    check(r#"SELECT 'a' COLLATE "C" < 'b' COLLATE "POSIX""#, "t");
-    server.psql(
-        r#"CREATE TABLE t (a text COLLATE "C", b text COLLATE "POSIX"); INSERT INTO t VALUES ('a', 'b')"#,
-    );
-    check("SELECT a || b FROM t WHERE a < b ORDER BY 1", "ab");
-    check("SELECT a FROM t UNION SELECT b FROM t ORDER BY 1", "a\nb");
-}
-
 /// Checks that marking a format 4 directory as upgraded writes no control file. During an upgrade under load, the nodes
 /// may be replacing control files at the same time.
 #[test]

@@ -11,7 +11,6 @@ mod plans;
 mod portals;
 mod protocol;
 mod rebinding;
-mod released_sql;
 mod replication;
 mod row_locks;
 mod serializable;

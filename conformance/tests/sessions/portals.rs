@@ -41,9 +41,9 @@ fn run_step(client: &mut RawClient, step: &str) -> String {
 
 /// Runs each case in its own transaction, on clusters of PostgreSQL versions 15 and 18. A case consists of steps
 /// separated by `|`, and their combined expected results.
-fn check(name: &str, strict: bool, cases: &[(&str, &str)]) {
+fn check(name: &str, cases: &[(&str, &str)]) {
     for version in ["15", "18"] {
-        let arguments = ["--postgres-version", version, "-c", &format!("redoubt.strict={strict}")];
+        let arguments = ["--postgres-version", version];
         let server = start(&format!("{name}-{version}"), &arguments);
         let client = &mut RawClient::open_session(server.port);
         for (steps, expected) in cases {
@@ -99,7 +99,7 @@ const PORTAL_CLOSING_CASES: &[(&str, &str)] = &[
 
 #[test]
 fn portals_close_with_their_savepoints_and_release_their_tables() {
-    check("portal-endings", false, PORTAL_CLOSING_CASES);
+    check("portal-endings", PORTAL_CLOSING_CASES);
 }
 
 const DDL_AFTER_BIND_CASES: &[(&str, &str)] = &[
@@ -154,42 +154,28 @@ const DDL_AFTER_BIND_CASES: &[(&str, &str)] = &[
 
 #[test]
 fn dml_sees_ddl_run_between_bind_and_execute() {
-    check("ddl-after-bind", false, DDL_AFTER_BIND_CASES);
+    check("ddl-after-bind", DDL_AFTER_BIND_CASES);
 }
 
-const STRICT_ERROR_CASES: &[(&str, &str)] = &[
+const IDLE_PORTAL_CASES: &[(&str, &str)] = &[
     ("bind _ TABLE t | aside ALTER TABLE t ALTER n TYPE text", "55006"),
     ("bind _ TABLE t | execute _ 0 | aside TRUNCATE t", "1 2 3 55006"),
 ];
 
 #[test]
-fn strict_mode_rejects_ddl_while_an_idle_portal_is_open() {
-    check(
-        "idle-portal-strict",
-        true,
-        &[STRICT_ERROR_CASES, PORTAL_CLOSING_CASES, DDL_AFTER_BIND_CASES].concat(),
-    );
+fn ddl_is_rejected_while_an_idle_portal_is_open() {
+    check("idle-portal", IDLE_PORTAL_CASES);
 }
 
-/// Checks that a bound statement keeps its meaning when DDL runs before its Execute. PostgreSQL instead rejects the DDL
-/// or, in the last case, the Execute.
+/// Checks that a bound statement keeps its meaning when DDL runs before its Execute. PostgreSQL instead rejects the
+/// Execute.
 #[test]
 fn a_bound_statement_keeps_its_meaning_after_ddl() {
-    let cases = [
-        ("bind _ SELECT n::int FROM t | aside ALTER TABLE t ALTER n TYPE text | execute _ 0", "1 2 3"),
-        ("bind _ SELECT n FROM t | aside ALTER TABLE t ALTER n TYPE text | execute _ 0", "0A000"),
-        ("bind _ TABLE t | aside DROP TABLE t | aside CREATE TABLE t (id int, n int) | execute _ 0", "55000"),
-        ("bind _ TABLE t | execute _ 0 | aside TRUNCATE t", "1 2 3"),
-        (
-            "CREATE TABLE u AS SELECT 7 a | bind _ SELECT a FROM u | aside ALTER TABLE u ADD r float DEFAULT random() | execute _ 0",
-            "7",
-        ),
-        (
-            "CREATE TABLE u (a int, b int, c int) | bind p INSERT INTO u VALUES (1, 2) | ALTER TABLE u DROP a | execute p 0 | TABLE u",
-            "2",
-        ),
-    ];
-    check("idle-portal", false, &cases);
+    let cases = [(
+        "CREATE TABLE u (a int, b int, c int) | bind p INSERT INTO u VALUES (1, 2) | ALTER TABLE u DROP a | execute p 0 | TABLE u",
+        "2",
+    )];
+    check("dropped-column", &cases);
 }
 
 #[test]

@@ -246,8 +246,7 @@ fn a_pipeline_commits_where_postgresql_does() {
         (&["SET TRANSACTION READ ONLY", insert], "25006", ""),
         (&["CREATE DATABASE made", fail], "22012", ""),
         (&["DROP DATABASE made"], "", ""),
-        (&[in_do, "VACUUM t"], "", "1"),
-        (&["SET redoubt.strict = on", in_do, "VACUUM t"], "25001", ""),
+        (&[in_do, "VACUUM t"], "25001", ""),
     ] {
         assert_eq!(send_and_sync(client, &encode_pipeline(statements)), answer, "{statements:?}");
         assert_eq!(query_summary(client, "DELETE FROM t RETURNING a"), kept, "{statements:?}");

@@ -480,10 +480,10 @@ fn geqo_defaults_to_on_and_like_with_a_trailing_escape_can_use_an_index() {
     assert_eq!(session.rows(r"SELECT count(*) FROM pg_class WHERE relname LIKE 'fold\'"), ["0"]);
 }
 
-/// Checks that invalid values of `pg_hint_plan` settings fall back to the defaults. Release 0.5.0 treated these as
-/// custom settings, and so accepted any value.
+/// Checks that an invalid value of a `pg_hint_plan` setting does not prevent a start. Release 0.5.0 treated these as
+/// custom settings, and so its files may have any value.
 #[test]
-fn invalid_pg_hint_plan_settings_fall_back_to_the_defaults() {
+fn invalid_pg_hint_plan_settings_are_refused_except_in_the_configuration() {
     let mut session = Session::start_without_extension("settings", &["-c", "pg_hint_plan.enable_hint=maybe"]);
     let show = |server: &Server, sql: &str| {
         let output = server.psql_command().args(["-qAt", "-c", sql]).output().expect("psql runs");
@@ -494,11 +494,6 @@ fn invalid_pg_hint_plan_settings_fall_back_to_the_defaults() {
         let sql = format!("SET pg_hint_plan.debug_print = {value}; SHOW pg_hint_plan.debug_print");
         assert_eq!(show(&session.server, &sql), shown);
     }
-    session.rows("SET redoubt.strict = off");
-    let warning = session.notices("ALTER ROLE postgres SET pg_hint_plan.message_level = loud");
-    assert!(warning.ends_with("The default is used."), "{warning}");
-    assert_eq!(show(&session.server, "SHOW pg_hint_plan.message_level"), "log");
-    session.rows("SET redoubt.strict = on");
     let answer = session.client.query("SET pg_hint_plan.message_level = loud");
     assert!(answer.iter().any(|message| message.kind == b'E'));
 }

@@ -1,5 +1,5 @@
 //! Checks that the passing parts of PostgreSQL's suites keep passing. Reruns the files and specs listed in
-//! `conformance/passing/`, with `redoubt.strict` on. Without a network or a previously fetched suite, the test prints
+//! `conformance/passing/`. Without a network or a previously fetched suite, the test prints
 //! SKIPPED and the reason.
 
 use redoubt_conformance::{
@@ -28,8 +28,7 @@ fn read_lines(path: &std::path::Path) -> Vec<String> {
 fn start(suite: &Suite, database: &str) -> SuiteRun {
     let home = scratch_dir("ratchet");
     let target = TestServer::redoubt(suite, redoubt_binary(), home.join("server"), unused_port());
-    SuiteRun::start(suite, target.with_strict_mode(), home.join("output"), database)
-        .unwrap_or_else(|error| panic!("{error}"))
+    SuiteRun::start(suite, target, home.join("output"), database).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Returns the reason why a run failed, or `None` if it passed.

@@ -1,6 +1,5 @@
 //! The analyzer's state: its catalog and session access, and the stack of query levels.
 
-use crate::clauses::join::legacy_rules::JoinUsingRules;
 use crate::expressions::params::Params;
 use crate::names::scope::Scope;
 use crate::query::{Cte, RangeTblEntry, WindowClause};
@@ -127,8 +126,9 @@ pub struct Analyzer<'a> {
     /// The old and new type of a composite type's field. Set if a stored row constructor needed a cast because the
     /// field's type has changed since it was stored.
     pub(crate) old_and_new_field_types: Option<[Oid; 2]>,
-    /// Whether columns merged by JOIN ... USING follow PostgreSQL's rules or those of earlier releases.
-    pub(crate) join_using_rules: JoinUsingRules,
+    /// An error that PostgreSQL raises only when it plans or runs the statement, so that it does not prevent a
+    /// definition.
+    pub(crate) execution_error: Option<redoubt_error::PgError>,
 }
 
 /// Tracks the nesting depth of query levels, including those from views and CTEs. All later stages recurse over these

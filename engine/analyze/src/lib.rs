@@ -56,7 +56,8 @@ pub use routines::variables::{
 };
 pub use statements::statement::{
     AnalyzeContext, ResolvedFunction, analyze_copy_insert, analyze_refresh_insert, analyze_statement,
-    analyze_to_resolve_names, resolve_collation, resolve_function, resolve_operator, resolve_type_name,
+    analyze_to_resolve_names, analyze_unexecuted_statement, resolve_collation, resolve_function,
+    resolve_operator, resolve_type_name,
 };
 pub use truth_table::TruthTable;
 pub use types::coerce::{CoercionContext, is_polymorphic};

@@ -22,7 +22,7 @@ use redoubt_version::is_built_in;
 use text_casts::IoCastStep;
 pub use text_casts::{
     has_mutable_text_cast, is_immutable_cast, is_reproducible, is_valid_in_new_definition,
-    is_valid_stored_expr, types_cast_to_text,
+    is_valid_stored_expr, may_cast_in_new_definition, types_cast_to_text,
 };
 
 /// The maximum number of `numeric` operands, each with a declared precision, that arithmetic can combine without risk

@@ -292,6 +292,9 @@ pub struct RangeFunction {
     pub call: Expr,
     /// The function's result columns.
     pub columns: Vec<ColumnType>,
+    /// Whether records that do not match `columns` are converted instead of rejected. This is set only in definitions
+    /// from volume format 7 or earlier, whose `unnest` did so.
+    pub converts_fields: bool,
 }
 
 /// Privilege bits, as `ACL_*` in PostgreSQL's parsenodes.h.

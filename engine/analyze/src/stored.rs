@@ -19,7 +19,6 @@ use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 pub(crate) use codec::{TreeKind, serialize_tree};
@@ -114,9 +113,6 @@ impl Analyzer<'_> {
     /// Deserializes a stored expression against the range table of the current level.
     pub(crate) fn read_stored_expression(&mut self, stored: &ast::StoredExpr) -> PgResult<Expr> {
         let mut expr: Expr = self.read_stored(TreeKind::Expression, &stored.text)?;
-        if let Some(sql) = self.deparse_if_parent_has_same_name(stored, &expr)? {
-            return self.transform_expr(&redoubt_sql::parse_expression(&sql)?, self.expr_kind());
-        }
         let mut result = Ok(());
         visit::rewrite(&mut expr, 0, &mut |node, depth| {
             if let Expr::Var(var) = node
@@ -128,32 +124,6 @@ impl Analyzer<'_> {
             true
         });
         result.map(|()| expr)
-    }
-
-    /// Returns the SQL text of an inherited condition, if it has a whole-row reference and the parent table has the
-    /// same name as the inheriting table. The caller then analyzes that text for the inheriting table. PostgreSQL does
-    /// not allow inheriting a condition with a whole-row reference.
-    fn deparse_if_parent_has_same_name(
-        &mut self,
-        stored: &ast::StoredExpr,
-        expr: &Expr,
-    ) -> PgResult<Option<String>> {
-        let Some(source) = stored.source_table_oid else { return Ok(None) };
-        let source = self.require_relation(source)?;
-        let is_namesake = self.current_level().rtable.first().is_some_and(|entry| entry.alias == source.name);
-        if !is_namesake
-            || self.env.strict_mode_rejects(Leniency::NamesakeWholeRow)
-            || !crate::expr_references(expr).columns.contains(&0)
-        {
-            return Ok(None);
-        }
-        let printer = crate::DeparseContext {
-            catalog: self.catalog,
-            env: self.env,
-            search_path: self.search_path,
-            pretty: false,
-        };
-        printer.deparse_stored_expression(&stored.text, Some(&*source)).map(Some)
     }
 
     /// Binds a column reference in a stored expression to the table in the current range table. If the expression was

@@ -3,6 +3,9 @@
 use redoubt_error::{PgError, Severity, code};
 use redoubt_statement::settings::{DEFINITIONS, Parameter};
 
+/// A setting of release 0.6.0, which files, catalogs and dumps may still contain.
+pub const REMOVED_STRICT_SETTING: &str = "redoubt.strict";
+
 const SETTING_PREFIX: &str = "redoubt.";
 /// The number of characters compared when searching for the setting name most similar to an unknown one. No setting's
 /// name is longer.
@@ -18,6 +21,11 @@ pub fn has_redoubt_prefix(name: &str) -> bool {
 pub fn unknown_setting_warning(name: &str) -> Option<PgError> {
     if !has_redoubt_prefix(name) || Parameter::by_name(name).is_some() {
         return None;
+    }
+    if name.eq_ignore_ascii_case(REMOVED_STRICT_SETTING) {
+        let message =
+            format!("configuration parameter \"{name}\" is ignored; it was removed in release 0.7.0");
+        return Some(PgError::report(Severity::Warning, code::UNDEFINED_OBJECT, message));
     }
     let typed =
         String::from_iter(name[SETTING_PREFIX.len()..].chars().take(MAX_COMPARED_CHARS)).to_ascii_lowercase();

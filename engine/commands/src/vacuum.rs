@@ -33,7 +33,7 @@ use redoubt_statement::settings::{Parameter, value};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::Command;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
-use redoubt_version::{Behavior, Leniency, is_built_in};
+use redoubt_version::{Behavior, is_built_in};
 use sample::analyze_table;
 use std::sync::Arc;
 use std::time::Instant;
@@ -76,7 +76,7 @@ struct VacuumTarget {
 /// Runs VACUUM, with or without ANALYZE, or an ANALYZE outside a transaction. Each table is processed in its own
 /// transaction.
 pub fn vacuum(steps: &mut dyn TransactionSteps, statement: &Vacuum) -> PgResult<()> {
-    let options = parse_vacuum_options(steps.tx(), statement)?;
+    let options = parse_vacuum_options(statement)?;
     let verb = if statement.is_vacuum { "vacuum" } else { "analyze" };
     steps.tx().check_outside_block(&verb.to_uppercase())?;
     check_column_lists(statement, options)?;
@@ -136,7 +136,7 @@ fn vacuum_target(
 
 /// Runs ANALYZE within an enclosing transaction.
 pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
-    let options = parse_vacuum_options(tx, statement)?;
+    let options = parse_vacuum_options(statement)?;
     if statement.is_vacuum {
         return tx.check_outside_block("VACUUM");
     }
@@ -459,7 +459,7 @@ fn resolve_column_numbers(relation: &Relation, named: &[Ident]) -> PgResult<Vec<
     Ok(columns)
 }
 
-fn parse_vacuum_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<VacuumCommandOptions> {
+fn parse_vacuum_options(statement: &Vacuum) -> PgResult<VacuumCommandOptions> {
     let mut options = VacuumCommandOptions {
         analyze: !statement.is_vacuum,
         verbose: false,
@@ -519,9 +519,7 @@ fn parse_vacuum_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Vac
         true if options.buffer_limit_pages.is_some() && !options.analyze => {
             refuse("BUFFER_USAGE_LIMIT cannot be specified for VACUUM FULL")
         }
-        true if !options.process_toast && tx.strict_mode_rejects(Leniency::VacuumFullWithoutToast) => {
-            refuse("PROCESS_TOAST required with VACUUM FULL")
-        }
+        true if !options.process_toast => refuse("PROCESS_TOAST required with VACUUM FULL"),
         _ if options.only_database_stats && !statement.relations.is_empty() => {
             refuse("ONLY_DATABASE_STATS cannot be specified with a list of tables")
         }

@@ -3,7 +3,6 @@
 use crate::args::builtins;
 use crate::{ArrayValue, CallContext, Datum, EnumValue, Oid, compare};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_version::Leniency;
 use std::cmp::Ordering;
 
 fn compare_enum_args(args: &[Datum]) -> PgResult<Ordering> {
@@ -65,9 +64,7 @@ fn first_or_last_member(
 }
 
 fn enum_datum_if_committed(ctx: &CallContext<'_>, enum_type: Oid, member: EnumValue) -> PgResult<Datum> {
-    if ctx.env.strict_mode_rejects(Leniency::UncommittedEnumResults)
-        && let Some(label) = ctx.env.enum_label(member.oid)?
-    {
+    if let Some(label) = ctx.env.enum_label(member.oid)? {
         // Looking the label up as input does raises the error for a label that is not committed yet.
         ctx.env.enum_by_label(enum_type, &label)?;
     }

@@ -6,7 +6,6 @@ use crate::text_search::{TsDictionary, TsMapping};
 use crate::timezone::Zone;
 use crate::{Datum, Oid, RangeType, Rows, TupleDesc, TypeRef};
 use redoubt_error::{PgError, PgResult};
-use redoubt_version::Leniency;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::sync::Arc;
@@ -143,9 +142,10 @@ pub trait Env {
     /// Returns the current settings. This is cheap: it only increments a reference count.
     fn settings(&self) -> Arc<Settings>;
 
-    /// Whether the session rejects this leniency: a construct that is accepted only while `redoubt.strict` is off.
-    fn strict_mode_rejects(&self, leniency: Leniency) -> bool {
-        leniency.is_rejected(false)
+    /// Whether a stored definition is being analyzed again from its SQL. It may then contain what an earlier release
+    /// accepted and PostgreSQL rejects.
+    fn is_recreating_definition(&self) -> bool {
+        false
     }
 
     /// The start time of the transaction, in microseconds since 2000-01-01 UTC.

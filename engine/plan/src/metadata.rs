@@ -220,7 +220,7 @@ pub struct TableWriteInfo {
     /// entry 0.
     pub check_constraints: Vec<(Arc<str>, Expr)>,
     /// The old and the new type of a field that a CHECK constraint uses and whose type has changed, as found by
-    /// [`redoubt_analyze::find_field_type_change`]. It is set only if `redoubt.strict` rejects such constraints.
+    /// [`redoubt_analyze::find_field_type_change`].
     pub old_and_new_field_type: Option<[Oid; 2]>,
     /// For a partition, its partition constraint, which refers to range-table entry 0.
     pub partition_constraint: Vec<Expr>,

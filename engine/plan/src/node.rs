@@ -83,9 +83,6 @@ pub struct Plan {
     /// Whether a cast may run a domain's constraints. The function calls in those constraints are not listed in
     /// `call_sites`.
     pub may_check_domain_constraints: bool,
-    /// Whether the functions that the plan calls may change data, or may see changes made while it runs. It is computed
-    /// when a PL/pgSQL loop first iterates over the plan's rows.
-    pub has_side_effects: std::sync::OnceLock<bool>,
     /// Whether row security policies apply to any of the plan's tables.
     pub has_policies: bool,
     /// The tables read by the SQL functions that the plan calls. They are locked with the plan's own tables, before its

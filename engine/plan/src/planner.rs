@@ -205,7 +205,6 @@ impl<'a> Builder<'a> {
             is_parameter_sensitive: self.is_parameter_sensitive,
             has_nonempty_table: self.has_nonempty_table.get(),
             may_check_domain_constraints: self.checks_domains,
-            has_side_effects: Default::default(),
             has_policies: false,
             tables_read_by_functions: Vec::new(),
             row_type_source_relations: Vec::new(),

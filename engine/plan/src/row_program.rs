@@ -93,7 +93,6 @@ pub fn compile_row_program(
         is_parameter_sensitive: false,
         has_nonempty_table: false,
         may_check_domain_constraints: builder.checks_domains,
-        has_side_effects: Default::default(),
         has_policies: false,
         tables_read_by_functions: Vec::new(),
         row_type_source_relations: Vec::new(),

@@ -242,8 +242,8 @@ pub struct ScanFunction {
     /// The column types that the query expects, for a function that returns anonymous records. Empty if the function's
     /// definition determines them.
     pub expected_types: Box<[redoubt_functions::Oid]>,
-    /// Whether the function is built in, and returns the elements of an array of records.
-    pub unnests_records: bool,
+    /// See [`redoubt_analyze::query::RangeFunction::converts_fields`].
+    pub converts_fields: bool,
 }
 
 /// The call of a function in FROM, which returns either a set or one value.

@@ -127,7 +127,6 @@ impl Call<'_> {
         args: &[Datum],
         finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
     ) -> PgResult<T> {
-        caller.materialize_before_call(self.proc_row)?;
         run_nested_call(caller.tx, self.proc_row, || {
             let function = get_or_compile(caller, env, self.proc_row, self.signature)?;
             let mut machine = Machine::new(caller, &function, self.caller_snapshot, self.atomic);
@@ -182,11 +181,6 @@ fn get_or_compile(
     };
     let current = || env.map(|env| env.catalog).filter(|catalog| catalog.version().is_some());
     let known = match caller.routines.find_plpgsql_function(&shape, row) {
-        Some(known)
-            if known.non_strict_construct.is_some_and(|leniency| caller.tx.strict_mode_rejects(leniency)) =>
-        {
-            None
-        }
         Some(known)
             if !known.depends_on_catalog || current().is_some_and(|catalog| is_good(&known, catalog)) =>
         {

@@ -14,7 +14,6 @@ use redoubt_statement::run::command_tag;
 use redoubt_statement::running::{ALL_ROWS, changes_rows};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::table_definitions::TableDefinitions;
-use redoubt_version::Leniency;
 
 impl Session {
     /// Handles an Execute message: sends up to `limit` rows of a portal, or all rows if `limit` is 0.
@@ -133,9 +132,7 @@ impl Session {
         self.count_parsed_statement(began, statement, text, &tag);
         if self.transaction_block.take_needs_commit() {
             self.commit_implicit_transaction()?;
-        } else if !matches!(**utility, UtilityStatement::Transaction(_))
-            && self.tx().strict_mode_rejects(Leniency::UtilitiesInPipeline)
-        {
+        } else if !matches!(**utility, UtilityStatement::Transaction(_)) {
             self.transaction_block.begin_pipeline();
         }
         portal.state = PortalState::Finished;
@@ -265,7 +262,7 @@ impl Session {
         }
         let is_idle =
             matches!(portal.state, PortalState::Bound | PortalState::Finished) && portal.statement.is_none();
-        if is_idle && !changes_rows(&planned.plan) && tx.strict_mode_rejects(Leniency::DdlUnderIdlePortal) {
+        if is_idle && !changes_rows(&planned.plan) {
             let statement = portal.statement.insert(tx.start_with_new_execution(
                 &planned.plan,
                 &portal.params,

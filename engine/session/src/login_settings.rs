@@ -61,7 +61,7 @@ impl Session {
         {
             let text = self.settings.text(parameter).to_owned();
             match tx.canonical_setting(Some(parameter), &text) {
-                // A stored value that `redoubt.strict` rejects must not prevent the role from logging in.
+                // A stored value that is invalid by now must not prevent the role from logging in.
                 Err(error) if error.code() == code::INVALID_PARAMETER_VALUE => {
                     tx.warn(error.code(), error.message().to_owned())
                 }

@@ -30,8 +30,8 @@ pub(crate) struct Portal {
     /// The definitions that the statement's tables had at Bind. Set only if another statement has run between the Bind
     /// and the first Execute.
     pub(crate) table_definitions_at_bind: Option<TableDefinitions>,
-    /// The running statement, while the portal is suspended. Under `redoubt.strict`, a bound query is also started
-    /// early, before any other statement runs, and is kept here until its Execute.
+    /// The running statement, while the portal is suspended. A bound query is also started early, before any other
+    /// statement runs, and is kept here until its Execute.
     pub(crate) statement: Option<RunningStatement>,
     pub(crate) held_rows: Option<Box<BufferedResultRows>>,
     /// The statement's name and formatted parameters, if they may be logged.

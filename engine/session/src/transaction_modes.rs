@@ -7,8 +7,6 @@ use redoubt_sql::tree::{IsolationLevel, TransactionModes};
 use redoubt_statement::settings::value::{self, Value};
 use redoubt_statement::settings::{Parameter, read_write_after_query_error};
 use redoubt_statement::transaction::isolation_from_name;
-use redoubt_txn::Isolation;
-use redoubt_version::Leniency;
 
 impl Session {
     /// Returns the current transaction's modes, which AND CHAIN carries over.
@@ -33,11 +31,7 @@ impl Session {
             self.tx().set_access_mode(read_only)?;
         }
         if let Some(deferrable) = modes.deferrable {
-            let txn = self.tx().txn();
-            if txn.has_taken_snapshot()
-                && (txn.isolation() == Isolation::Serializable
-                    || self.tx().strict_mode_rejects(Leniency::LateTransactionModes))
-            {
+            if self.tx().txn().has_taken_snapshot() {
                 let message = "SET TRANSACTION [NOT] DEFERRABLE must be called before any query";
                 return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
             }
@@ -83,19 +77,13 @@ impl Session {
         self.check_access_mode(read_only)
     }
 
-    /// Sets the isolation level. A client may still switch between READ UNCOMMITTED and READ COMMITTED after its first
-    /// query, but a routine may not.
+    /// Sets the isolation level.
     fn set_isolation_level(&self, level: IsolationLevel) -> PgResult<()> {
         if level.as_str() == &*self.settings.text(Parameter::TransactionIsolation) {
             return Ok(());
         }
         let (txn, isolation) = (self.tx().txn(), isolation_from_name(level.as_str()));
-        let is_nested = self.state.call_depth.get() > 0 || self.state.is_in_executor.get();
-        let is_fixed = is_nested
-            || [txn.isolation(), isolation].contains(&Isolation::Serializable)
-            || self.tx().strict_mode_rejects(Leniency::LateTransactionModes);
-        if txn.xid_if_assigned().is_some() || txn.nesting_depth() > 1 || txn.has_taken_snapshot() && is_fixed
-        {
+        if txn.xid_if_assigned().is_some() || txn.nesting_depth() > 1 || txn.has_taken_snapshot() {
             return Err(late_isolation_change_error());
         }
         txn.set_isolation(isolation);

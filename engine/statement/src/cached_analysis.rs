@@ -39,7 +39,6 @@ struct AnalyzedStatement {
     search_path: Vec<Oid>,
     /// Whether `session_replication_role` was `replica` during analysis, which determines the rewrite rules that apply.
     is_replication_role_replica: bool,
-    is_strict_mode: bool,
     /// The role whose USAGE privilege on the referenced schemas was checked.
     role: Oid,
     /// Whether the query tree is valid only for `role`, because of row security. This is determined during planning.
@@ -240,7 +239,6 @@ impl CachedAnalysis {
             catalog_dependencies: recording.finish(),
             search_path: scope.search_path.clone(),
             is_replication_role_replica: is_replication_role_replica(scope),
-            is_strict_mode: scope.tx.settings.bool(Parameter::Strict),
             role: scope.session_info().user_oid(),
             is_role_specific: AtomicBool::new(true),
             query: Box::new(query).into(),
@@ -255,9 +253,8 @@ impl CachedAnalysis {
 
 impl AnalyzedStatement {
     fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
-        let is_strict = scope.tx.settings.bool(Parameter::Strict);
-        (&self.search_path, self.is_replication_role_replica, self.is_strict_mode)
-            == (&scope.search_path, is_replication_role_replica(scope), is_strict)
+        self.search_path == scope.search_path
+            && self.is_replication_role_replica == is_replication_role_replica(scope)
             && (self.role == scope.session_info().user_oid()
                 || !self.is_role_specific.load(Ordering::Relaxed))
             && self

@@ -19,7 +19,6 @@ use redoubt_functions::{
     TypeRef,
 };
 use redoubt_plan::{CatalogReader, PlanCatalog};
-use redoubt_version::Leniency;
 use std::any::Any;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -94,8 +93,8 @@ impl Env for StatementEnv<'_> {
         }
     }
 
-    fn strict_mode_rejects(&self, leniency: Leniency) -> bool {
-        self.tx.strict_mode_rejects(leniency)
+    fn is_recreating_definition(&self) -> bool {
+        self.tx.state.is_recreating_definition.get()
     }
 
     fn transaction_timestamp_us(&self) -> i64 {

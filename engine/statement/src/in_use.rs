@@ -18,8 +18,8 @@ pub enum StatementCallerKind {
     /// The client, a portal or a cursor started the statement. While it runs, all DDL on the tables that it reads is
     /// rejected.
     Client,
-    /// A routine or a utility command started the statement. Unless `redoubt.strict` is on, DDL on a table that the
-    /// statement reads is rejected only if the DDL replaces or drops the table's storage.
+    /// A routine or a utility command started the statement. DDL is rejected on the tables that its plan scans, but
+    /// not on partitions that were pruned.
     Nested,
 }
 

@@ -6,7 +6,6 @@
 
 use crate::env::StatementEnv;
 use crate::privileges::filter_restricted_functions;
-use crate::run::PlannedStatement;
 use redoubt_analyze::properties::{self, Volatility};
 use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
 use redoubt_analyze::{AnalyzeContext, Params, relabel_results, visit};
@@ -16,7 +15,7 @@ use redoubt_error::{ErrorClass, PgResult, propagate_transient_error};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::is_null_on_null_input;
 use redoubt_plan::metadata::Rewrite;
-use redoubt_version::{Leniency, is_built_in};
+use redoubt_version::is_built_in;
 
 /// The maximum nesting depth for inlining. More deeply nested calls are not inlined.
 const MAX_INLINING_DEPTH: usize = 6;
@@ -30,52 +29,14 @@ pub(crate) struct InliningInfo {
     /// The inlined functions that not every role may execute. The current user may execute them, but each execution of
     /// the plan must check that again.
     pub functions_needing_acl_check: Vec<Oid>,
-    /// Whether set-returning functions were left as calls instead of being inlined.
-    skips_set_returning_functions: bool,
 }
 
-impl InliningInfo {
-    /// Repeats the function inlining that `self` describes on another copy of the query.
-    pub(crate) fn repeat_inlining(&self, env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
-        inline_calls(env, query, self.skips_set_returning_functions).map(drop)
+/// Inlines a query's function calls.
+pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResult<InliningInfo> {
+    if !visit::any_node_in_query(query, &mut |node, _| inlining_candidate(node).is_some()) {
+        return Ok(InliningInfo::default());
     }
-}
-
-/// Inlines a query's function calls, then plans it with `plan`. If planning fails, it is retried with set-returning
-/// functions left as calls.
-///
-/// An inlined body is planned with the call's arguments substituted, so planning can fail in an expression that no row
-/// would reach. Earlier releases inlined fewer set-returning functions and could run such statements, and the retry
-/// keeps them working.
-pub(crate) fn plan_inlined(
-    env: &StatementEnv<'_>,
-    query: Query,
-    plan: &dyn Fn(Query, InliningInfo) -> PgResult<PlannedStatement>,
-) -> PgResult<PlannedStatement> {
-    if !visit::any_node_in_query(&query, &mut |node, _| inlining_candidate(node).is_some()) {
-        return plan(query, InliningInfo::default());
-    }
-    let attempt = |mut query, skips_set_functions| {
-        let inlined = inline_calls(env, &mut query, skips_set_functions)?;
-        plan(query, inlined)
-    };
-    let has_set = visit::any_node_in_query(&query, &mut |node, _| {
-        inlining_candidate(node).is_some_and(|call| call.returns_set)
-    });
-    if !has_set || env.tx.strict_mode_rejects(Leniency::UnreachedErrorsInSetFunctions) {
-        return attempt(query, false);
-    }
-    propagate_transient_error(attempt(query.clone(), false))?
-        .or_else(|first_error| propagate_transient_error(attempt(query, true))?.map_err(|_| first_error))
-}
-
-fn inline_calls(
-    env: &StatementEnv<'_>,
-    query: &mut Query,
-    skips_set_functions: bool,
-) -> PgResult<InliningInfo> {
     let mut inliner = Inliner::new(env);
-    inliner.inlining_info.skips_set_returning_functions = skips_set_functions;
     inliner.inline_query(query).map(|()| inliner.inlining_info)
 }
 
@@ -89,11 +50,10 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
             && !is_built_in(call.proc_oid)
             && !call.properties.is_immutable()
         {
-            match inliner.analyze_body(call, &[]) {
-                Ok(Some(body)) if is_immutable_body(&body) => {
-                    call.properties.volatility = Volatility::Immutable
-                }
-                Ok(_) => {}
+            let body = inliner.analyze_body(call, &[]);
+            match body.and_then(|body| body.map_or(Ok(false), |body| is_immutable_body(&body, env))) {
+                Ok(true) => call.properties.volatility = Volatility::Immutable,
+                Ok(false) => {}
                 Err(error) => done = Err(error),
             }
         }
@@ -102,10 +62,12 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
     done.map(|()| properties::is_valid_stored_expr(&expr))
 }
 
-fn is_immutable_body(body: &Query) -> bool {
-    body.target_list.iter().all(|target| {
-        properties::is_valid_stored_expr(&target.expr)
-            && !visit::any_node(&target.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+fn is_immutable_body(body: &Query, env: &StatementEnv<'_>) -> PgResult<bool> {
+    body.target_list.iter().try_fold(true, |all, target| {
+        Ok(all
+            && properties::is_valid_stored_expr(&target.expr)
+            && properties::may_cast_in_new_definition(&target.expr, env)?
+            && !visit::any_node(&target.expr, &mut |node, _| matches!(node, Expr::SubLink(_))))
     })
 }
 
@@ -239,12 +201,10 @@ impl<'a, 'e> Inliner<'a, 'e> {
         else {
             return Ok(());
         };
-        if self.inlining_info.skips_set_returning_functions
-            || visit::any_node(&function.call, &mut |node, _| {
-                properties::calls_volatile(node)
-                    || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
-            })
-        {
+        if visit::any_node(&function.call, &mut |node, _| {
+            properties::calls_volatile(node)
+                || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
+        }) {
             return Ok(());
         }
         // If EXECUTE is denied, leave the call in place so that it is rejected like any other.

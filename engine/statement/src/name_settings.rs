@@ -7,9 +7,8 @@ use crate::settings::{Parameter, ParameterKind, SavedSetting, check_hint_value, 
 use crate::transaction::Transaction;
 use redoubt_catalog::ddl::truncate_name;
 use redoubt_catalog::regnames::split_name;
-use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_error::{PgResult, code};
 use redoubt_functions::RegKind;
-use redoubt_version::Leniency;
 use std::borrow::Cow;
 
 impl Transaction<'_> {
@@ -27,17 +26,10 @@ impl Transaction<'_> {
                 Ok(cut.into())
             }
             Some(parameter @ Parameter::DefaultTextSearchConfig) => {
-                match self.qualified_ts_config_name(text)? {
-                    Some(name) => Ok(name.into()),
-                    None if self.strict_mode_rejects(Leniency::MissingTextSearchConfig) => {
-                        Err(invalid_value_error(parameter.definition(), text))
-                    }
-                    None => Ok(text.into()),
-                }
+                let name = self.qualified_ts_config_name(text)?;
+                name.map(Cow::Owned).ok_or_else(|| invalid_value_error(parameter.definition(), text))
             }
-            Some(parameter @ Parameter::ClientMinMessages)
-                if self.strict_mode_rejects(Leniency::FatalClientMessages) =>
-            {
+            Some(parameter @ Parameter::ClientMinMessages) => {
                 let is_fatal = ["fatal", "panic"].iter().any(|level| text.eq_ignore_ascii_case(level));
                 match parameter.definition().kind {
                     ParameterKind::Enum(levels) if is_fatal => {
@@ -48,22 +40,10 @@ impl Transaction<'_> {
                 }
             }
             Some(parameter) if parameter.is_hint_plan_parameter() => {
-                self.check_hint_setting(parameter, text).map(|()| Cow::Borrowed(text))
+                check_hint_value(parameter, text).map(|_| Cow::Borrowed(text))
             }
             _ => Ok(text.into()),
         }
-    }
-
-    /// Checks a value for a `pg_hint_plan` parameter. If it is invalid, warns that the default is used instead, or
-    /// fails in strict mode.
-    fn check_hint_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
-        let Err(error) = check_hint_value(parameter, text) else { return Ok(()) };
-        if self.strict_mode_rejects(Leniency::InvalidHintSettings) {
-            return Err(error);
-        }
-        let warning = PgError::report(Severity::Warning, error.code(), error.message().to_string());
-        self.notice(warning.detail("The default is used."));
-        Ok(())
     }
 
     /// The qualified name of a text search configuration, if it exists.
@@ -95,7 +75,7 @@ impl Transaction<'_> {
                 );
                 Ok(())
             }
-            _ if parameter.is_hint_plan_parameter() => self.check_hint_setting(parameter, text),
+            _ if parameter.is_hint_plan_parameter() => check_hint_value(parameter, text).map(drop),
             _ => Ok(()),
         }
     }
@@ -111,8 +91,12 @@ impl Transaction<'_> {
             let (name, text) = clause.split_once('=').unwrap_or((clause, ""));
             let parameter = Parameter::by_name(name);
             let Some(parameter @ (Parameter::Role | Parameter::SessionAuthorization)) = parameter else {
-                let (text, is_privileged) =
-                    (self.canonical_setting(parameter, text)?, self.is_superuser_for_parameter(name)?);
+                // The other values were checked when they were stored.
+                let looked_up = parameter.filter(|parameter| {
+                    matches!(parameter, Parameter::ApplicationName | Parameter::DefaultTextSearchConfig)
+                });
+                let text = self.canonical_setting(looked_up, text)?;
+                let is_privileged = self.is_superuser_for_parameter(name)?;
                 before.push(self.settings.set_for_function_call(name, &text, is_privileged)?);
                 return Ok(());
             };

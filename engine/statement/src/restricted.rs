@@ -8,14 +8,12 @@ use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 
 impl Transaction<'_> {
     /// Calls `run` as a security-restricted operation, as the owner of `table`.
     pub fn run_as_table_owner<T>(self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let owner = StatementScope::current(self)?.relation(table)?.owner;
-        let for_another = &self.state.is_restricted_operation_by_non_owner;
-        let was_for_another = for_another.replace(for_another.get() || owner != self.session_info.user_oid());
         let was_restricted = self.state.triggers.deferred_events.borrow_mut().set_security_restricted(true);
         let changes = self.settings.undo_stack_len();
         self.state.tables_in_maintenance.borrow_mut().push((table, self.state.call_depth.get()));
@@ -36,20 +34,16 @@ impl Transaction<'_> {
             self.host.apply_timeouts();
         }
         self.state.triggers.deferred_events.borrow_mut().set_security_restricted(was_restricted);
-        for_another.set(was_for_another);
         result
     }
 
     /// Rejects an action inside a security-restricted operation. Called for actions whose effect on the session would
-    /// outlast the operation. The action may be allowed if the table's owner requested the operation, since no
-    /// privileges can then be gained.
+    /// outlast the operation.
     ///
     /// # Errors
     /// `42501` if the action is rejected.
     pub fn check_not_restricted(self, action: &str) -> PgResult<()> {
-        let binds_owner = !self.state.tables_in_maintenance.borrow().is_empty()
-            && self.strict_mode_rejects(Leniency::UnrestrictedOwner);
-        if !self.state.is_restricted_operation_by_non_owner.get() && !binds_owner {
+        if self.state.tables_in_maintenance.borrow().is_empty() {
             return Ok(());
         }
         let message = format!("cannot {action} within security-restricted operation");

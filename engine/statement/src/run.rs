@@ -5,7 +5,7 @@ use crate::executor_choice::StatementOrigin;
 use crate::guarded_calls::calls_needing_execute_check;
 use crate::hints::StatementTextSource;
 use crate::in_use::StatementCallerKind;
-use crate::inline::{InliningInfo, plan_inlined};
+use crate::inline::{InliningInfo, inline_calls};
 use crate::running::ALL_ROWS;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -251,9 +251,8 @@ impl<'s> Transaction<'s> {
                 }
                 _ => fraction,
             };
-            plan_inlined(&scope.env(), query, &|query, inlined| {
-                self.plan_for_best_executor(scope, (query, inlined, hints), params, fraction, began, &again)
-            })
+            let inlined = inline_calls(&scope.env(), &mut query)?;
+            self.plan_for_best_executor(scope, (query, inlined, hints), params, fraction, began, &again)
         })
     }
 
@@ -288,7 +287,7 @@ impl<'s> Transaction<'s> {
         let by_rows = plan(query, &PlannerSettings { hints: hints.cloned(), ..self.planner_settings() })?;
         let chosen = self.choose_executor(by_rows, fraction, &scope.env(), |settings| {
             let mut query = again()?;
-            inlined.repeat_inlining(&scope.env(), &mut query)?;
+            inline_calls(&scope.env(), &mut query)?;
             scope.env().apply_policies(&mut query)?;
             calls_needing_execute_check(scope, &mut query)?;
             plan(query, settings)
@@ -320,14 +319,13 @@ impl<'s> Transaction<'s> {
     ) -> PgResult<PlannedStatement> {
         let text = text.map_or(StatementTextSource::Unknown, StatementTextSource::Routine);
         self.with_hints(scope, query.hints.take(), text, |hints| {
-            plan_inlined(&scope.env(), query, &|mut query, inlined| {
-                let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
-                let only_for_user = (depends_on_user || !inlined.functions_needing_acl_check.is_empty())
-                    .then(|| self.session_info.user_oid());
-                Ok(PlannedStatement {
-                    valid_only_for_user: only_for_user,
-                    ..self.plan_without_policies(scope, query, params, inlined, hints)?
-                })
+            let inlined = inline_calls(&scope.env(), &mut query)?;
+            let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
+            let only_for_user = (depends_on_user || !inlined.functions_needing_acl_check.is_empty())
+                .then(|| self.session_info.user_oid());
+            Ok(PlannedStatement {
+                valid_only_for_user: only_for_user,
+                ..self.plan_without_policies(scope, query, params, inlined, hints)?
             })
         })
     }

@@ -48,7 +48,6 @@ impl StatementState {
             // These do not outlive a statement or transaction.
             client_text: _,
             security_definer_depth: _,
-            is_restricted_operation_by_non_owner: _,
             is_recreating_definition: _,
             plan_only_call_depth: _,
             suppressed_notice_flag: _,

@@ -64,10 +64,8 @@ pub struct StatementState {
     pub work_space: WorkSpace,
     /// The number of running functions that execute with their owner's privileges.
     pub(crate) security_definer_depth: Cell<u32>,
-    /// Whether a security-restricted operation is running that was requested by a role other than the table's owner.
-    pub(crate) is_restricted_operation_by_non_owner: Cell<bool>,
     /// Whether an object's stored definition is being recreated from its SQL, in which case some privilege checks are
-    /// skipped.
+    /// skipped, and it may contain what only an earlier release accepted.
     pub is_recreating_definition: Cell<bool>,
     /// Set while plans are being built that will not be run, to the function call depth at which they are built. Such
     /// plans may contain writes even in a READ ONLY transaction.
@@ -125,7 +123,6 @@ impl StatementState {
             used_row_types: RefCell::default(),
             work_space: crate::work_limits::new_work_space(settings, process_id),
             security_definer_depth: Cell::new(0),
-            is_restricted_operation_by_non_owner: Cell::new(false),
             is_recreating_definition: Cell::new(false),
             plan_only_call_depth: Cell::new(None),
             suppressed_notice_flag: Cell::new(None),

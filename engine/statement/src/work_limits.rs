@@ -3,7 +3,6 @@
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_exec::{WorkLimits, WorkSpace};
-use redoubt_version::Leniency;
 use std::path::PathBuf;
 
 /// Returns the directory for temporary files. The files are unlinked right after they are created.
@@ -50,17 +49,7 @@ impl Transaction<'_> {
             dedup_table_limit_bytes: (statement_limit_bytes / 2).min(memory_bytes / 8),
             statement_limit_bytes,
             temp_file_limit_bytes,
-            result_file_limit_bytes: temp_file_limit_bytes
-                .and_then(|limit| self.result_file_limit_bytes(limit, memory_bytes)),
             space: self.state.work_space.clone(),
         }
-    }
-
-    /// Returns the size limit for the temporary files that store query results. For compatibility with release 0.5.0,
-    /// which kept results in memory, the limit must allow any result that would have fit in memory.
-    #[cold]
-    fn result_file_limit_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
-        (!self.strict_mode_rejects(Leniency::StoredRowsBeyondFileLimit))
-            .then_some(temp_file_bytes.max(memory_bytes))
     }
 }

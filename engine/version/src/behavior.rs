@@ -1,9 +1,8 @@
 //! Named behaviors that differ between PostgreSQL versions.
 //!
 //! Each behavior is listed under the major version of PostgreSQL that introduced it, whether or not Redoubt supports
-//! that version. A behavior that changed over several versions is listed under the version that completed it. Some
-//! checks are made by PostgreSQL 15 but not by Redoubt's version 15 clusters. Such a check is a [`crate::Leniency`],
-//! unless it is in the parser. The parser has no access to settings, so its checks are listed here under version 16.
+//! that version. A behavior that changed over several versions is listed under the version that completed it. A few
+//! checks of PostgreSQL 15's parser are listed under version 16, because Redoubt's version 15 clusters do not make them.
 
 use crate::PostgresVersion;
 
@@ -241,6 +240,10 @@ behaviors! {
         TriggersKeepRole,
         /// NOT NULL is a constraint with a name and a row in `pg_constraint`.
         NamedNotNull,
+        /// A partition or inheritance child may have a generation expression of its own.
+        ChildGenerationExpressions,
+        /// A check or NOT NULL constraint may be dropped from ONLY a partitioned table.
+        DropFromOnlyPartitioned,
         /// Checks and foreign keys may be NOT ENFORCED.
         UnenforcedConstraints,
         /// Primary, unique and foreign keys support WITHOUT OVERLAPS and PERIOD.

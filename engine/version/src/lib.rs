@@ -5,11 +5,9 @@
 
 mod behavior;
 pub mod keywords;
-mod leniency;
 mod per_version;
 
 pub use behavior::Behavior;
-pub use leniency::{Leniency, LenientVersions};
 pub use per_version::PerVersion;
 
 use std::fmt;

@@ -85,6 +85,9 @@ impl ConfigFileContents {
         let texts = [(HBA_FILE, &*self.rules), (IDENT_FILE, &*self.maps), (IS_DECLARATIVE_KEY, "")];
         let mut values = BTreeMap::from(texts.map(|(key, text)| (key.to_owned(), text.to_owned())));
         for Assignment { name, value } in config::parse(&self.settings)? {
+            if name == redoubt_commands::unknown_settings::REMOVED_STRICT_SETTING {
+                continue;
+            }
             if name.starts_with("redoubt.") && Parameter::by_name(&name).is_none() {
                 return Err(format!("unrecognized configuration parameter \"{name}\"").into());
             }

@@ -102,7 +102,6 @@ impl ScriptRunner {
     /// Runs the steps in a new schema, with new sessions.
     pub(super) fn run_script(&mut self, steps: &[Step]) -> Result<ScriptOutcome, String> {
         for server in &mut self.servers {
-            server.is_strict = true;
             query_rows(&mut server.observer, RECREATE_SCHEMA_SQL)?;
         }
         let mut play = ScriptRun {
@@ -167,12 +166,6 @@ impl ScriptRun<'_> {
                 self.send_request(step, &messages)
             }
             Action::RandomlyAlterTable(_) => Ok(()),
-            Action::DisableStrictMode => {
-                self.check_tables()?;
-                self.stop_comparing();
-                self.servers[REDOUBT_SERVER_INDEX].is_strict = false;
-                Ok(())
-            }
         }
     }
 

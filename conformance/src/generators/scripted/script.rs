@@ -34,8 +34,6 @@ pub(super) enum Action {
     Sync,
     /// Marks the point in the script at which random schema changes and maintenance are applied to the named table.
     RandomlyAlterTable(String),
-    /// Ends the comparison. Only Redoubt runs the remaining steps, with `redoubt.strict` off.
-    DisableStrictMode,
 }
 
 impl Step {
@@ -85,7 +83,6 @@ fn parse_action(words: &[&str]) -> Option<Action> {
     };
     let (kind, body) = match words {
         ["\\sync"] => return Some(Action::Sync),
-        ["\\lenient"] => return Some(Action::DisableStrictMode),
         ["\\age", table] => return Some(Action::RandomlyAlterTable(table.to_string())),
         ["\\parse", name, sql @ ..] => (b'P', [string(name), string(&sql.join(" ")), vec![0; 2]].concat()),
         ["\\bind", portal, statement, rest @ ..] => {

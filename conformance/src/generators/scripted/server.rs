@@ -25,14 +25,12 @@ pub(super) struct ScriptServer {
     sessions: BTreeMap<&'static str, Session>,
     /// The sessions whose responses have not been consumed.
     busy_sessions: BTreeSet<&'static str>,
-    /// The value of `redoubt.strict` for new sessions.
-    pub is_strict: bool,
 }
 
 impl ScriptServer {
     pub(super) fn new(name: &'static str, port: u16) -> ScriptServer {
         let (observer, sessions) = (RawClient::open_session(port), BTreeMap::new());
-        ScriptServer { name, port, observer, sessions, busy_sessions: BTreeSet::new(), is_strict: true }
+        ScriptServer { name, port, observer, sessions, busy_sessions: BTreeSet::new() }
     }
 
     fn session(&mut self, name: &str) -> &mut Session {
@@ -42,7 +40,7 @@ impl ScriptServer {
     pub(super) fn send(&mut self, name: &'static str, messages: &[u8]) -> Result<(), String> {
         if !self.sessions.contains_key(name) {
             let mut session = Session::open(self.port);
-            session.send(&format!("{SESSION_SETTINGS_SQL}; SET redoubt.strict = {}", self.is_strict))?;
+            session.send(SESSION_SETTINGS_SQL)?;
             if let Some(error) = first_error(&session.wait_for_response()?) {
                 return Err(format!("{} refuses the settings of a session: {error}", self.name));
             }

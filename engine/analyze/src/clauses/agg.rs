@@ -11,7 +11,6 @@ use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
-use redoubt_version::Leniency;
 use std::cell::RefCell;
 
 /// A GROUPING call that cannot be resolved until the GROUP BY clause of its query level has been analyzed. Until then,
@@ -112,7 +111,7 @@ impl Analyzer<'_> {
         let up = self.innermost_argument_level(&parts)?;
         direct.iter().try_for_each(|arg| check_direct_argument(arg, up))?;
         if up > 0
-            && self.env.strict_mode_rejects(Leniency::OuterAggregateOverInnerCte)
+            && !self.env.is_recreating_definition()
             && let Some(name) =
                 parts.iter().copied().chain(direct).find_map(|part| find_lower_level_cte(part, up))
         {
@@ -144,7 +143,7 @@ impl Analyzer<'_> {
             let expr = self.resolve_unknown_to_text(expr, Some(position))?;
             let argument = self.find_argument_for_sort_key(call, args, &expr)?;
             let is_refused = |arg: &Expr| {
-                self.env.strict_mode_rejects(Leniency::DistinctOrderedByCast)
+                !self.env.is_recreating_definition()
                     && without_implicit_casts(arg) != without_implicit_casts(&expr)
             };
             if call.distinct && argument.is_none_or(is_refused) {
@@ -167,7 +166,6 @@ impl Analyzer<'_> {
         args: &'e [Expr],
         key: &Expr,
     ) -> PgResult<Option<&'e Expr>> {
-        let mut found = None;
         for (index, arg) in args.iter().enumerate() {
             let is_key = match call.args.get(index).map(|raw| &raw.value) {
                 _ if arg == key => true,
@@ -177,22 +175,16 @@ impl Analyzer<'_> {
                 _ => without_implicit_casts(arg) == key,
             };
             if is_key {
-                found = Some(index);
-                break;
+                return Ok(Some(arg));
             }
         }
-        let side = args.iter().position(|arg| arg == key || without_implicit_casts(arg) == key);
-        Ok(self.choose_by_join_using_rules(found, side).map(|index| &args[index]))
+        Ok(None)
     }
 
     /// Rejects grouping sets with unsortable keys in the same cases as PostgreSQL. PostgreSQL must compute such sets by
     /// hashing, and hash aggregation cannot sort the input of an aggregate with DISTINCT or ORDER BY.
-    fn check_unsortable_grouping_sets(&self, query: &Query) -> PgResult<()> {
-        let sets = query
-            .grouping_sets
-            .as_ref()
-            .filter(|_| self.env.strict_mode_rejects(Leniency::UnsortableGroupingSets));
-        let Some(sets) = sets else { return Ok(()) };
+    fn check_unsortable_grouping_sets(&mut self, query: &Query) -> PgResult<()> {
+        let Some(sets) = &query.grouping_sets else { return Ok(()) };
         let types = query.group_by.iter().map(|key| query.target_list[key.target].expr.ty().type_oid);
         let keys = types.map(|oid| self.catalog.sort_operators(oid)).collect::<PgResult<Vec<_>>>()?;
         let sorts = |node: &Expr, depth: usize| match node {
@@ -203,8 +195,9 @@ impl Analyzer<'_> {
         let needs_order = exprs.any(|expr| crate::clauses::sort_group::contains_node(expr, &sorts));
         let mut unsortable = sets.iter().filter(|set| set.iter().any(|at| keys[*at].less == 0));
         if unsortable.any(|set| needs_order || set.iter().any(|at| !keys[*at].hashable)) {
-            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement GROUP BY")
-                .detail("Some of the datatypes only support hashing, while others only support sorting."));
+            let error = PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement GROUP BY")
+                .detail("Some of the datatypes only support hashing, while others only support sorting.");
+            self.execution_error.get_or_insert(error);
         }
         Ok(())
     }

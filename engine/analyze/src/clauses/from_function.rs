@@ -85,7 +85,11 @@ impl Analyzer<'_> {
                 yielded.column_types.truncate(count);
             }
             first_name.get_or_insert(name);
-            functions.push(RangeFunction { call: value, columns: yielded.column_types.clone() });
+            functions.push(RangeFunction {
+                call: value,
+                columns: yielded.column_types.clone(),
+                converts_fields: false,
+            });
             names.extend(yielded.names);
             columns.extend(yielded.column_types);
         }

@@ -1,7 +1,6 @@
 //! Joins in FROM: ON, USING and NATURAL, and a join's output columns.
 
 pub(crate) mod columns;
-pub(crate) mod legacy_rules;
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::clauses::from::{AnalyzedFromItem, set_lateral_flags};
@@ -183,14 +182,8 @@ impl Analyzer<'_> {
         let sides = [left, right];
         let typmod = Self::common_typmod(&sides, common);
         let [left, right] = sides;
-        let takes_right = kind == ast::JoinKind::Inner && {
-            let merged = ColumnType { type_oid: common, typmod, collation: 0 };
-            let by_type_alone = left.ty().type_oid != common && right.ty().type_oid == common;
-            self.choose_by_join_using_rules(
-                columns::inner_join_uses_right_column(left.ty(), right.ty(), merged),
-                by_type_alone,
-            )
-        };
+        let merged = ColumnType { type_oid: common, typmod, collation: 0 };
+        let takes_right = columns::inner_join_uses_right_column(left.ty(), right.ty(), merged);
         let left = self.coerce_using_column(left, common, typmod, position)?;
         let right = self.coerce_using_column(right, common, typmod, position)?;
         Ok(match kind {

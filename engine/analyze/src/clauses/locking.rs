@@ -5,7 +5,6 @@ use crate::query::{LockStrength, LockWait, Perms, Query, RowMark, RteKind};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
-use redoubt_version::Leniency;
 
 impl Analyzer<'_> {
     /// Applies a locking clause such as FOR UPDATE to the tables that it names, or to all tables if it names none.
@@ -57,12 +56,10 @@ impl Analyzer<'_> {
                 RteKind::Excluded | RteKind::Returned(_) => return refuse("a table that is not in FROM"),
             }
         }
-        if self.env.strict_mode_rejects(Leniency::MaterializedViewRowLocks)
-            && let Some(view) = find_locked_materialized_view(query)
-        {
+        if let Some(view) = find_locked_materialized_view(query) {
             let message =
                 format!("cannot lock rows in materialized view \"{}\"", self.require_relation(view)?.name);
-            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+            self.execution_error.get_or_insert(PgError::new(code::WRONG_OBJECT_TYPE, message));
         }
         Ok(())
     }

@@ -120,12 +120,11 @@ impl Analyzer<'_> {
         let expr = self.transform_expr(raw, expr_kind)?;
         // An implicit cast on an output column belongs to a merged column, which may sort and group differently from
         // the join input that it casts.
-        let same = targets.entries.iter().position(|entry| equal::exprs_equal(&expr, &entry.expr));
-        let side = targets
-            .entries
-            .iter()
-            .position(|entry| equal::exprs_equal(&expr, without_implicit_casts(&entry.expr)));
-        if let Some(found) = self.choose_by_join_using_rules(same, side) {
+        if let Some(found) = targets.entries.iter().position(|entry| {
+            equal::exprs_equal(&expr, &entry.expr)
+ // The SQL text of volume formats up to 3 names the input.
+ || self.env.is_recreating_definition() && equal::exprs_equal(&expr, without_implicit_casts(&entry.expr))
+        }) {
             return Ok(found);
         }
         let name = default_column_name(raw, &expr);

@@ -12,9 +12,6 @@ pub struct Params {
     types: Vec<Oid>,
     /// Whether types may still be inferred. If not, a parameter number beyond the list is an error.
     infers_types: bool,
-    /// Whether a CALL parameter declared `void` keeps that type instead of having its type inferred. Such a parameter
-    /// is not passed to the procedure.
-    pub(crate) keeps_void_params: bool,
     pub(crate) names: Option<Arc<VariableNames>>,
     pub(crate) values: ParamValues,
 }
@@ -109,7 +106,6 @@ impl Params {
     /// parameters as `void`.
     pub(crate) fn reset_void_to_unknown(&mut self, number: usize) {
         if self.infers_types
-            && !self.keeps_void_params
             && let Some(entry) = self.types.get_mut(number.wrapping_sub(1))
             && *entry == types::VOID
         {

@@ -114,7 +114,7 @@ impl Analyzer<'_> {
                 &value,
                 &|node: &Expr, depth| matches!(node, Expr::Var(var) if var.levels_up == depth),
             );
-        let functions = vec![RangeFunction { call: value, columns: columns.clone() }];
+        let functions = vec![RangeFunction { call: value, columns: columns.clone(), converts_fields: false }];
         let kind = RteKind::Function { functions, with_ordinality: false };
         let mut item =
             self.add_range_table_entry(kind, &Arc::from(form), names, columns, raw.alias.as_ref())?;

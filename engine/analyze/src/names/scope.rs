@@ -7,7 +7,7 @@ use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
-use redoubt_version::{Leniency, is_built_in};
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// The namespace of a query level.
@@ -311,9 +311,7 @@ impl Analyzer<'_> {
                         "system column \"{name}\" reference in check constraint is invalid"
                     ));
                 }
-                Some(ParseExprKind::MergeWhen)
-                    if levels_up == 0 && self.env.strict_mode_rejects(Leniency::SystemColumnsInMergeWhen) =>
-                {
+                Some(ParseExprKind::MergeWhen) if levels_up == 0 => {
                     return refuse(format!("cannot use system column \"{name}\" in MERGE WHEN condition"));
                 }
                 Some(ParseExprKind::GeneratedColumn) => {

@@ -7,7 +7,7 @@ use crate::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::types::*;
 use redoubt_functions::{Env, Oid};
-use redoubt_version::{Leniency, is_built_in};
+use redoubt_version::is_built_in;
 
 /// The output or input step of a cast through text.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,8 +21,8 @@ pub fn is_immutable_cast(from: Oid, to: Oid) -> bool {
     has_immutable_io(from, IoCastStep::Output) && has_immutable_io(to, IoCastStep::Input)
 }
 
-/// Whether the expression is allowed in an index, a partition key or a generated column. Unlike PostgreSQL, Redoubt
-/// accepts some expressions with mutable casts through text; see [`has_mutable_text_cast`].
+/// Whether the expression is allowed in an existing index, partition key or generated column. Releases up to 0.6.0
+/// stored some expressions with mutable casts through text; see [`has_mutable_text_cast`].
 pub fn is_valid_stored_expr(expr: &Expr) -> bool {
     is_immutable_with_io_check(expr, &|type_oid, half| !is_forbidden_io_step(type_oid, half))
 }
@@ -32,15 +32,22 @@ pub fn is_valid_stored_expr(expr: &Expr) -> bool {
 /// # Errors
 /// Fails if a catalog lookup fails.
 pub fn is_valid_in_new_definition(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
-    if env.strict_mode_rejects(Leniency::MutableTextCasts) {
-        // The signature of a user-defined function does not prove that its body casts those types.
-        for (type_oid, half) in collect_io_steps(expr, |call| is_built_in(call.proc_oid)) {
-            if !is_declared_immutable(type_oid, half, env)? {
-                return Ok(false);
-            }
-        }
+    Ok(may_cast_in_new_definition(expr, env)?
+        && (is_valid_stored_expr(expr) || env.is_immutable_when_inlined(expr)?))
+}
+
+/// Whether the expression's casts through text are allowed in a newly defined index, partition key or generated column.
+///
+/// # Errors
+/// Fails if a catalog lookup fails.
+pub fn may_cast_in_new_definition(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
+    if env.is_recreating_definition() {
+        return Ok(true);
     }
-    Ok(is_valid_stored_expr(expr) || env.is_immutable_when_inlined(expr)?)
+    // The signature of a user-defined function does not prove that its body casts those types.
+    collect_io_steps(expr, |call| is_built_in(call.proc_oid))
+        .into_iter()
+        .try_fold(true, |all, (type_oid, half)| Ok(all && is_declared_immutable(type_oid, half, env)?))
 }
 
 /// Whether evaluating an expression again is certain to yield the value that it had when a row was stored.

@@ -142,16 +142,7 @@ pub fn analyze_call(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResu
 /// As [`analyze_call`].
 pub fn call_parameter_types(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResult<Vec<Oid>> {
     let mut analyzer = context.into_analyzer();
-    let declared = analyzer.params.clone();
-    if let Err(error) = analyze_procedure_call(&mut analyzer, call) {
-        let has_void = declared.types().contains(&redoubt_functions::types::VOID);
-        if !has_void || analyzer.env.strict_mode_rejects(redoubt_version::Leniency::VoidCallArguments) {
-            return Err(error);
-        }
-        analyzer.params = declared;
-        analyzer.params.keeps_void_params = true;
-        analyze_procedure_call(&mut analyzer, call).map_err(|_| error)?;
-    }
+    analyze_procedure_call(&mut analyzer, call)?;
     Ok(analyzer.params.types().to_vec())
 }
 

@@ -272,7 +272,7 @@ impl Analyzer<'_> {
             allows_view_cycles: self.allows_view_cycles,
             depth: self.depth,
             old_and_new_field_types: None,
-            join_using_rules: Default::default(),
+            execution_error: None,
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Analysis of SELECT and VALUES (PostgreSQL's transformSelectStmt and transformValuesClause).
 
 use crate::analyzer::{Analyzer, ParseExprKind, QueryLevel};
-use crate::clauses::join::legacy_rules::JoinUsingRules;
 use crate::clauses::target::TargetList;
 use crate::names::scope::make_var;
 use crate::query::{CommandType, Expr, FromExpr, Position, Query, RteKind};
@@ -12,16 +11,10 @@ use std::sync::Arc;
 impl Analyzer<'_> {
     /// Analyzes a subquery that appears in an expression.
     pub(crate) fn transform_sublink_query(&mut self, query: &ast::Query) -> PgResult<Query> {
-        // In a policy or a rule's condition, the subquery has no enclosing statement.
-        match self.join_using_rules {
-            JoinUsingRules::NoStatement => {
-                self.with_legacy_using_fallback(|analyzer| analyzer.transform_sublink_query(query))
-            }
-            _ => self.in_new_level(|analyzer| {
-                analyzer.current_level().scope.recursion_forbidden_by = Some("a subquery");
-                analyzer.transform_query(query, true)
-            }),
-        }
+        self.in_new_level(|analyzer| {
+            analyzer.current_level().scope.recursion_forbidden_by = Some("a subquery");
+            analyzer.transform_query(query, true)
+        })
     }
 
     /// Analyzes a query in a new level. `resolve_unknowns` turns output columns of unknown type into text; callers that

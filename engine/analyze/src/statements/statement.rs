@@ -35,7 +35,7 @@ impl<'a> AnalyzeContext<'a> {
             allows_view_cycles: false,
             depth: Default::default(),
             old_and_new_field_types: None,
-            join_using_rules: Default::default(),
+            execution_error: None,
         }
     }
 }
@@ -46,11 +46,20 @@ impl<'a> AnalyzeContext<'a> {
 /// Returns PostgreSQL's errors, with positions in the statement's text, or `0A000` for an unimplemented feature.
 pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
     let mut analyzer = context.into_analyzer();
-    let written = analyzer.analyze_without_rewrite(stmt)?;
-    let mut query = analyzer.rewrite(written)?;
-    query.hints = stmt.hints().cloned();
-    analyzer.params.check_all_resolved()?;
-    Ok((query, analyzer.params))
+    let query = analyzer.analyze_and_rewrite(stmt)?;
+    analyzer.execution_error.map_or(Ok((query, analyzer.params)), Err)
+}
+
+/// Like [`analyze_statement`], for a statement that is only being checked and will not run.
+///
+/// # Errors
+/// As for [`analyze_statement`], except those that PostgreSQL raises only when it plans or runs a statement.
+pub fn analyze_unexecuted_statement(
+    stmt: &DmlStatement,
+    context: AnalyzeContext<'_>,
+) -> PgResult<(Query, Params)> {
+    let mut analyzer = context.into_analyzer();
+    Ok((analyzer.analyze_and_rewrite(stmt)?, analyzer.params))
 }
 
 /// Analyzes the INSERT that represents a row of COPY FROM. Rules do not apply to it.
@@ -78,12 +87,16 @@ pub fn analyze_refresh_insert(view: &Relation, context: AnalyzeContext<'_>) -> P
 }
 
 impl Analyzer<'_> {
-    /// Analyzes a statement without rewriting it.
-    pub(crate) fn analyze_without_rewrite(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
-        self.with_legacy_using_fallback(|analyzer| analyzer.transform_statement(stmt))
+    fn analyze_and_rewrite(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
+        let written = self.analyze_without_rewrite(stmt)?;
+        let mut query = self.rewrite(written)?;
+        query.hints = stmt.hints().cloned();
+        self.params.check_all_resolved()?;
+        Ok(query)
     }
 
-    fn transform_statement(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
+    /// Analyzes a statement without rewriting it.
+    pub(crate) fn analyze_without_rewrite(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
         match stmt {
             DmlStatement::Select(query) => {
                 self.in_new_level(|analyzer| analyzer.transform_query(query, true))

@@ -90,7 +90,7 @@ structs! { StoredNode for
     MergeWhenClause { kind, condition, command, assigned, overriding_system }
     TableSample { method, args }
     ColumnType { type_oid, typmod, collation }
-    RangeFunction { call, columns }
+    RangeFunction { call, columns, converts_fields }
     FromExpr { items, quals }
     TargetEntry { expr, name, junk, target_attno, origin }
     SortGroup { target, descending, nulls_first, sort_operator, eq_operator }

@@ -11,7 +11,6 @@ use crate::query::{ColumnType, Expr, Position};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_functions::collation::{C_OID, DEFAULT_OID, INDETERMINATE_COLLATION_OID};
-use redoubt_version::Leniency;
 
 const POSIX_COLLATION: Oid = 951;
 const UCS_BASIC_COLLATION: Oid = 12340;
@@ -94,10 +93,12 @@ impl Analyzer<'_> {
         Ok(self.catalog.collation_by_oid(oid)?.map_or_else(String::new, |row| row.collname.to_string()))
     }
 
+    /// Whether two collations may meet in an expression. Releases up to 0.6.0 stored definitions that mix those which
+    /// sort by code point.
     fn are_collations_compatible(&self, a: Oid, b: Oid) -> bool {
         a == b
             || [a, b].iter().all(|oid| [C_OID, POSIX_COLLATION, UCS_BASIC_COLLATION].contains(oid))
-                && !self.env.strict_mode_rejects(Leniency::MixedCodePointCollations)
+                && self.env.is_recreating_definition()
     }
 
     fn collation_conflict_error(&self, kind: &str, a: Oid, b: Oid) -> PgResult<PgError> {

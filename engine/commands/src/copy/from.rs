@@ -26,7 +26,6 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::{Progress, ProgressParam};
 use redoubt_txn::{LockMode, Xid};
-use redoubt_version::Leniency;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -47,9 +46,7 @@ pub(super) fn copy_from(
     let scope = StatementScope::current(tx)?;
     let target = CopyTarget::find(&scope, name, columns, LockMode::RowExclusive)?;
     let is_fillable = match target.relation.kind {
-        'f' if options.freeze && tx.strict_mode_rejects(Leniency::IneffectiveCopyFreeze) => {
-            may_freeze(&scope, &target).map(drop)
-        }
+        'f' if options.freeze => check_may_freeze(&scope, &target),
         'f' => scope.catalog().check_foreign_table_writable(&target.relation, "insert into"),
         _ => target.check_relkind_for_copy_from(),
     };
@@ -102,7 +99,10 @@ pub(super) fn copy_from(
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
     let mut audit = tx.audit_plan(&plan, None, BoundParams::default())?;
-    let freezes = rows.options.freeze && may_freeze(&scope, &target)?;
+    let freezes = rows.options.freeze;
+    if freezes {
+        check_may_freeze(&scope, &target)?;
+    }
     let feed = BulkInsert::new(plan.clone(), target.column_positions.clone())?.with_freeze(freezes);
     if feed.accepts_heap_tuples() {
         rows.tuple_builder =
@@ -117,19 +117,15 @@ pub(super) fn copy_from(
     Ok(count)
 }
 
-/// Whether COPY FREEZE is safe, meaning that no query of this session would see the frozen rows too early. Even if it
-/// is safe, the heap code freezes rows only in newly created storage.
-fn may_freeze(scope: &StatementScope<'_>, target: &CopyTarget) -> PgResult<bool> {
+/// Checks that COPY FREEZE is safe, meaning that no query would see the frozen rows too early.
+fn check_may_freeze(scope: &StatementScope<'_>, target: &CopyTarget) -> PgResult<()> {
     let (tx, table) = (scope.tx, &target.relation);
     let is_read = tx.host.has_cursors() || tx.is_reading_table(table.oid);
-    if !tx.strict_mode_rejects(Leniency::IneffectiveCopyFreeze) {
-        return Ok(!is_read);
-    }
     let (code, reason) = match table.kind {
         'p' => (code::FEATURE_NOT_SUPPORTED, "on a partitioned table"),
         'f' => (code::FEATURE_NOT_SUPPORTED, "on a foreign table"),
         _ if is_read => (code::INVALID_TRANSACTION_STATE, "because of prior transaction activity"),
-        'r' if is_new_in_subtransaction(scope, table.oid)? => return Ok(true),
+        'r' if is_new_in_subtransaction(scope, table.oid)? => return Ok(()),
         _ => (
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "because the table was not created or truncated in the current subtransaction",

@@ -10,8 +10,6 @@ use redoubt_functions::{Oid, types};
 use redoubt_plan::node::Plan;
 use redoubt_sql::tree::{self as ast, Copy};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::transaction::Transaction;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 pub(super) fn plan_copy_from(
@@ -37,7 +35,7 @@ pub(super) fn plan_copy_from(
             };
             let context = analysis(Params::with_fixed_types(Vec::new()));
             let expr = analyze_condition(raw, ParseExprKind::CopyWhere, "WHERE", &shape, context)?;
-            check_where_condition(scope.tx, &expr, target)?;
+            check_where_condition(&expr, target)?;
             Some(expr)
         }
     };
@@ -107,21 +105,20 @@ fn build_parameterized_insert(target: &CopyTarget) -> ast::Insert {
 
 /// Rejects system and generated columns in the WHERE condition, which is evaluated before generated columns are
 /// computed and the row is stored.
-fn check_where_condition(tx: Transaction<'_>, condition: &Expr, target: &CopyTarget) -> PgResult<()> {
+fn check_where_condition(condition: &Expr, target: &CopyTarget) -> PgResult<()> {
     let mut result = Ok(());
     redoubt_analyze::visit::visit(condition, 0, &mut |node, _| {
         let Expr::Var(var) = node else { return true };
         if var.attno < 0 {
             result = Err(PgError::unsupported("a system column in COPY FROM WHERE"));
         } else {
-            let is_whole = var.attno == 0 && tx.strict_mode_rejects(Leniency::EarlyGeneratedColumns);
             let mut read = target
                 .relation
                 .desc
                 .attrs
                 .iter()
                 .zip(1..)
-                .filter(|(_, attno)| is_whole || *attno == var.attno);
+                .filter(|(_, attno)| var.attno == 0 || *attno == var.attno);
             if let Some((attribute, _)) = read.find(|(attribute, _)| attribute.generated != 0) {
                 let message = "generated columns are not supported in COPY FROM WHERE conditions";
                 result = Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message)

@@ -4,7 +4,7 @@
 use super::full::copy_table_to_new_storage;
 use super::report_info;
 use crate::ddl::objects::lookup::{check_may_maintain, check_not_system, lock_existing_relation};
-use crate::ddl::tables::truncate::check_storage_not_in_use;
+use crate::ddl::tables::truncate::check_not_in_use;
 use crate::steps::TransactionSteps;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgIndex;
@@ -151,7 +151,7 @@ fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) ->
 }
 
 fn cluster_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
-    check_storage_not_in_use(tx, table, "CLUSTER")?;
+    check_not_in_use(tx, table, "CLUSTER")?;
     check_clusterable(index)?;
     if table.kind == 't' {
         mark_clustered(tx, table, Some(index.oid))?;
@@ -180,7 +180,7 @@ fn compact_toast_table(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
             heap.vacuum_toast(&tx.session_info.backend, Default::default())
         });
     }
-    check_storage_not_in_use(tx, &owner, "CLUSTER")?;
+    check_not_in_use(tx, &owner, "CLUSTER")?;
     copy_table_to_new_storage(tx, owner.oid, None).map(drop)
 }
 

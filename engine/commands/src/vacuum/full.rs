@@ -6,7 +6,7 @@ use super::{VacuumCommandOptions, VacuumTarget, lock_target, report_info};
 use crate::ddl::index_builds::index_build::{as_tuple, with_sorted_keys};
 use crate::ddl::index_builds::progress::report_row_scanned;
 use crate::ddl::tables::rewrite::rebuild_indexes;
-use crate::ddl::tables::truncate::check_storage_not_in_use;
+use crate::ddl::tables::truncate::check_not_in_use;
 use redoubt_access::{HeapRewrite, RowVersionScan, RowWithVersions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -48,7 +48,7 @@ pub(super) fn vacuum_full(
     if relation.kind == 'p' {
         return Ok(true);
     }
-    check_storage_not_in_use(tx, &relation, "VACUUM")?;
+    check_not_in_use(tx, &relation, "VACUUM")?;
     let scope = StatementScope::current(tx)?;
     let schema = scope.open(relation.oid)?.schema;
     if options.verbose {

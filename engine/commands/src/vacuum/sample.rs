@@ -17,7 +17,7 @@ use redoubt_statement::statistics::sampling::{AnalyzedColumn, RowSample, SAMPLE_
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, ProgressParam};
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// `pg_class.oid` of `pg_statistic`.
@@ -38,7 +38,7 @@ pub(super) fn analyze_table(
     options: VacuumCommandOptions,
 ) -> PgResult<()> {
     if tx.session_info.backend.progress.read_if_running(Command::Analyze).is_some()
-        || super::full::is_in_vacuum_full(tx) && tx.strict_mode_rejects(Leniency::AnalyzeInVacuumFull)
+        || super::full::is_in_vacuum_full(tx)
     {
         let message = "ANALYZE cannot be executed from VACUUM or ANALYZE";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));

@@ -8,7 +8,6 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, RecordValue, Rows, io};
 use redoubt_plan::scan::{ScanCall, ScanFunction};
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet, relabel};
-use redoubt_version::Leniency;
 
 pub(crate) struct FunctionScanState {
     id: NodeId,
@@ -156,8 +155,7 @@ fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Da
     }
     match value {
         Some(Datum::Record(record)) if !function.expected_types.is_empty() => {
-            if !function.unnests_records || x.ctx.env.strict_mode_rejects(Leniency::MismatchedUnnestedRecords)
-            {
+            if !function.converts_fields {
                 check_record_type(x, function, &record)?;
             }
             write_converted_fields(x, function, &record)?;

@@ -25,13 +25,6 @@ impl BlockFile {
         Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, block_count: 0, free_blocks: Vec::new() })
     }
 
-    /// Creates a temporary file for stored results, such as a cursor's rows, which are read later.
-    pub(super) fn for_results(work: &WorkLimits) -> PgResult<BlockFile> {
-        let mut made = BlockFile::new(work)?;
-        work.result_file_limit_bytes.into_iter().for_each(|limit| made.file.count_as_stored_result(limit));
-        Ok(made)
-    }
-
     /// Returns the disk space used, in KiB.
     pub(crate) fn disk_kib(&self) -> u64 {
         self.file.bytes() >> 10

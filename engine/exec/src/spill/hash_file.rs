@@ -34,7 +34,6 @@ impl HashFile {
     pub(super) fn new(work: &WorkLimits, buckets: usize) -> PgResult<HashFile> {
         UsageCounter::TempFiles.record(1);
         let mut file = work.make_file(BUCKET_BYTES)?;
-        work.result_file_limit_bytes.into_iter().for_each(|limit| file.count_as_stored_result(limit));
         file.account_for_growth((buckets * BUCKET_BYTES) as u64)?;
         Ok(HashFile {
             file,

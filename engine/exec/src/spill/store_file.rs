@@ -14,9 +14,8 @@ const MAX_RESULT_FILES: usize = 8;
 #[derive(Debug)]
 pub(super) struct TupleStoreFile {
     blocks: Mutex<BlockFile>,
-    /// The size limits that the file was created under. The file is shared only with tuple stores that have the same
-    /// limits.
-    size_limits: [Option<u64>; 2],
+    /// The `temp_file_limit` that the file was created under. It is shared only with tuple stores that have the same.
+    limit_bytes: Option<u64>,
 }
 
 /// The files that hold a session's results.
@@ -26,8 +25,8 @@ pub(super) struct ResultFiles(Mutex<Vec<Weak<TupleStoreFile>>>);
 impl TupleStoreFile {
     /// Finds or creates the file for a store that starts to spill.
     pub(super) fn open(work: &WorkLimits, is_result: bool) -> PgResult<Arc<TupleStoreFile>> {
-        let size_limits = [work.temp_file_limit_bytes, work.result_file_limit_bytes];
-        let new = |blocks| Arc::new(TupleStoreFile { blocks: Mutex::new(blocks), size_limits });
+        let limit_bytes = work.temp_file_limit_bytes;
+        let new = |blocks| Arc::new(TupleStoreFile { blocks: Mutex::new(blocks), limit_bytes });
         if !is_result {
             return BlockFile::new(work).map(new);
         }
@@ -35,11 +34,11 @@ impl TupleStoreFile {
         files.retain(|file| file.strong_count() > 0);
         if files.len() >= MAX_RESULT_FILES
             && let Some(shared) =
-                files.iter().filter_map(Weak::upgrade).rfind(|file| file.size_limits == size_limits)
+                files.iter().filter_map(Weak::upgrade).rfind(|file| file.limit_bytes == limit_bytes)
         {
             return Ok(shared);
         }
-        let file = new(BlockFile::for_results(work)?);
+        let file = new(BlockFile::new(work)?);
         files.push(Arc::downgrade(&file));
         Ok(file)
     }

@@ -142,8 +142,7 @@ impl TupleStore {
         result.inspect_err(|_| self.undo_last_push())
     }
 
-    /// Appends a row of a result, such as a cursor's or a function's. [`WorkLimits::result_file_limit_bytes`] applies
-    /// to its file.
+    /// Appends a row of a result, such as a cursor's or a function's. A session's results may share a file.
     ///
     /// # Errors
     /// The same as [`TupleStore::push_row`].
@@ -209,30 +208,6 @@ impl TupleStore {
             x.frame[slot.index()].set_to_clone(value);
         }
         Ok(())
-    }
-
-    /// Removes all rows after the first `rows`.
-    ///
-    /// # Errors
-    /// The same as [`TupleStore::row`].
-    pub fn truncate(&mut self, rows: usize) -> PgResult<()> {
-        if rows >= self.row_count {
-            return Ok(());
-        }
-        if let Some(spilled) = self.spilled.as_mut().filter(|_| rows < self.first_row_in_memory) {
-            // Load the run that contains the truncation point back into memory.
-            let run = spilled.run_containing_row(rows);
-            let at = spilled.load_run(run, self.width, self.first_row_in_memory)?;
-            (self.values, self.first_row_in_memory) =
-                (spilled.cached_runs.swap_remove(at).values, spilled.runs[run].0);
-            spilled.runs.truncate(run);
-            spilled.cached_runs.clear();
-        }
-        self.values.truncate((rows - self.first_row_in_memory) * self.width);
-        self.row_count = rows;
-        let held = self.reservation.as_mut().expect("rows were counted");
-        held.clear();
-        held.add_spillable(row_bytes(&self.values)).map(drop)
     }
 
     /// Converts the store into the result of a set-returning function. `value` turns each row into one value.
@@ -368,17 +343,15 @@ mod tests {
         }
     }
 
-    /// Tests spilling, truncation and failed writes. They are in one test because the files are named by process ID, so
+    /// Tests spilling and failed writes. They are in one test because the files are named by process ID, so
     /// parallel tests would collide.
     #[test]
-    fn rows_survive_spilling_truncation_and_failed_writes() {
+    fn rows_survive_spilling_and_failed_writes() {
         let (work, mut store) = (test_limits(), TupleStore::default());
-        for (count, kept) in [(3000, 2999), (3000, 1701), (2500, 100), (900, 0), (800, 800)] {
+        for count in [800, 2500, 3000] {
             (store.len()..count).for_each(|number| store.push_row(&work, make_row(number)).unwrap());
             assert!(work.space.file_bytes() > 0);
             assert_has_rows(&mut store, count);
-            store.truncate(kept).unwrap();
-            assert_has_rows(&mut store, kept);
         }
 
         // The first store has used up the session's temporary file limit.

@@ -62,7 +62,7 @@ impl WorkSpace {
 
     /// Returns the current total size of the temporary files.
     pub fn file_bytes(&self) -> u64 {
-        self.files.bytes.load(Ordering::Relaxed) + self.files.stored_result_bytes.load(Ordering::Relaxed)
+        self.files.bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -80,9 +80,6 @@ pub struct WorkLimits {
     pub statement_limit_bytes: u64,
     /// The limit on the session's temporary files (`temp_file_limit`), if any.
     pub temp_file_limit_bytes: Option<u64>,
-    /// The size limit for the temporary files of stored results, such as a cursor's rows. If `None`, those files count
-    /// against `file_bytes` instead.
-    pub result_file_limit_bytes: Option<u64>,
     /// The session's space, in which usage is counted.
     pub space: WorkSpace,
 }
@@ -96,7 +93,6 @@ impl WorkLimits {
             dedup_table_limit_bytes: 32 << 20,
             statement_limit_bytes: 1 << 30,
             temp_file_limit_bytes: None,
-            result_file_limit_bytes: None,
             space: space.clone(),
         }
     }
@@ -136,7 +132,6 @@ impl WorkLimits {
             file_number,
             bytes: 0,
             limit_bytes: self.temp_file_limit_bytes,
-            counts_as_stored_result: false,
             files: files.clone(),
         })
     }
@@ -286,9 +281,6 @@ struct SessionTempFiles {
     owner_id: i32,
     next_file_number: AtomicU64,
     bytes: AtomicU64,
-    /// The total size of the files of stored results, which count against [`WorkLimits::result_file_limit_bytes`]
-    /// instead of `temp_file_limit`.
-    stored_result_bytes: AtomicU64,
     result_files: ResultFiles,
     removed_files: Mutex<RemovedTempFileLog>,
 }
@@ -318,7 +310,6 @@ pub struct TempFile {
     file_number: u64,
     bytes: u64,
     limit_bytes: Option<u64>,
-    counts_as_stored_result: bool,
     files: Arc<SessionTempFiles>,
 }
 
@@ -339,17 +330,6 @@ impl TempFile {
         self.file.read(block, bytes).map_err(|error| file_error(&error, "read from"))
     }
 
-    /// Makes a still empty file count against the separate size limit for the files of stored results, instead of
-    /// `temp_file_limit`.
-    pub(super) fn count_as_stored_result(&mut self, limit: u64) {
-        assert_eq!(self.bytes, 0);
-        (self.limit_bytes, self.counts_as_stored_result) = (Some(limit), true);
-    }
-
-    fn usage_counter(&self) -> &AtomicU64 {
-        if self.counts_as_stored_result { &self.files.stored_result_bytes } else { &self.files.bytes }
-    }
-
     /// Returns the file's length in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
@@ -360,9 +340,9 @@ impl TempFile {
     /// # Errors
     /// `53400` if the session's files would exceed their limit.
     pub fn account_for_growth(&mut self, bytes: u64) -> PgResult<()> {
-        let all = self.usage_counter().fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let all = self.files.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if let Some(limit) = self.limit_bytes.filter(|limit| all > *limit) {
-            self.usage_counter().fetch_sub(bytes, Ordering::Relaxed);
+            self.files.bytes.fetch_sub(bytes, Ordering::Relaxed);
             let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit >> 10);
             return Err(PgError::new(code::CONFIGURATION_LIMIT_EXCEEDED, message));
         }
@@ -373,7 +353,7 @@ impl TempFile {
 
 impl Drop for TempFile {
     fn drop(&mut self) {
-        self.usage_counter().fetch_sub(self.bytes, Ordering::Relaxed);
+        self.files.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         let mut removed = self.files.lock_removed_files();
         if removed.min_file_bytes_to_log.is_some_and(|least| self.bytes >= least) {
             removed.unlogged_files.push((self.file_number, self.bytes));

@@ -8,7 +8,6 @@ use redoubt_analyze::{
 };
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 impl CatalogReader<'_> {
@@ -43,9 +42,7 @@ impl CatalogReader<'_> {
             rules
                 .check_constraints
                 .push((check.conname.clone(), analyze_check(&raw, &shape, self.analyze_context())?));
-            if rules.old_and_new_field_type.is_none()
-                && self.env.strict_mode_rejects(Leniency::RetypedRowInCheck)
-            {
+            if rules.old_and_new_field_type.is_none() {
                 rules.old_and_new_field_type = find_field_type_change(&raw, &shape, self.analyze_context())?;
             }
         }

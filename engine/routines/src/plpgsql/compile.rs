@@ -19,7 +19,6 @@ use redoubt_sql::plpgsql::distinct_identifiers;
 use redoubt_sql::plpgsql::tree::{Body, BodyOption, Fragment, VariableConflict};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_version::Leniency;
 use scope::Scope;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -84,7 +83,6 @@ struct Compiler<'a> {
     /// Whether the function uses the types of table columns or rows. If so, the compiled function is only valid while
     /// those types are unchanged.
     depends_on_catalog: bool,
-    required_leniency: Cell<Option<Leniency>>,
 }
 
 /// Compiles a PL/pgSQL body.
@@ -139,7 +137,6 @@ fn compile_body(
         next_block_id: 0,
         current_line,
         depends_on_catalog: false,
-        required_leniency: Cell::new(None),
     };
     if source.is_validating() || source.proc_row.is_none() {
         compiler.send_escape_warnings(0, source.text.len());
@@ -183,7 +180,6 @@ fn compile_body(
             || scope.catalog().require_type_info(source.result_type)?.typtype == 'c',
         variable_row_types: row_types,
         catalog_dependencies: recording.finish(),
-        non_strict_construct: compiler.required_leniency.get(),
     })
 }
 
@@ -245,10 +241,7 @@ impl Compiler<'_> {
     fn declare_parameters(&mut self) -> PgResult<(Vec<Slot>, ResultShape)> {
         if self.source.argument_types.contains(&types::ANYARRAY) {
             let message = "PL/pgSQL functions cannot accept type anyarray";
-            self.accept_unless_strict_mode(
-                Leniency::AnyarrayArguments,
-                PgError::new(code::FEATURE_NOT_SUPPORTED, message),
-            )?;
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
         let label = self.source.proc_row.map(|row| row.proname.clone());
         let id = self.new_block_id();

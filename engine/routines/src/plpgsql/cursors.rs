@@ -11,7 +11,6 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_sql::tree::FetchDirection;
 use redoubt_statement::running::changes_rows;
-use redoubt_version::{Behavior, Leniency};
 
 impl Machine<'_> {
     /// Returns the cursor name that a variable contains, or an error if it is NULL.
@@ -32,13 +31,7 @@ impl Machine<'_> {
         if !self.values[slot].is_null() {
             return self.cursor_name(slot);
         }
-        if self.caller.tx.strict_mode_rejects(Leniency::AssignedConstants) {
-            self.function.variables[slot].check_assignable()?;
-        }
-        self.generate_cursor_name(slot)
-    }
-
-    fn generate_cursor_name(&mut self, slot: Slot) -> PgResult<String> {
+        self.function.variables[slot].check_assignable()?;
         let counter = &self.caller.routines.unnamed_portal_count;
         counter.set(counter.get() + 1);
         let name = format!("<unnamed portal {}>", counter.get());
@@ -79,30 +72,7 @@ impl Machine<'_> {
             },
         };
         self.invalidate_scope();
-        let host = self.caller.host;
-        let variable = &self.function.variables[slot];
-        let has_first_name = !Behavior::UnnamedCursors.is_enabled()
-            && variable.cursor_index.is_some()
-            && *variable.name == *name
-            && !self.open_cursors.contains(&slot);
-        match host.open_cursor(&name, planned.clone(), values.clone(), scroll, &query.origin.text) {
-            // Another call has a cursor with this name, so generate one. Earlier Redoubt releases allow this case, as
-            // PostgreSQL 16 does.
-            Err(error)
-                if has_first_name
-                    && error.code() == code::DUPLICATE_CURSOR
-                    && !self.caller.tx.strict_mode_rejects(Leniency::DuplicateBoundCursors) =>
-            {
-                host.open_cursor(
-                    &self.generate_cursor_name(slot)?,
-                    planned,
-                    values,
-                    scroll,
-                    &query.origin.text,
-                )
-            }
-            opened => opened.map(|()| self.open_cursors.extend(has_first_name.then_some(slot))),
-        }
+        self.caller.host.open_cursor(&name, planned, values, scroll, &query.origin.text)
     }
 
     /// Executes OPEN ... FOR.

@@ -9,7 +9,6 @@ use super::machine::{Machine, RunningQuery, annotate_loop_error, counts_as_state
 use super::query::StoredRows;
 use crate::caller::Caller;
 use crate::routine::commit_in_modifying_loop_error;
-use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::StoreWriter;
 use redoubt_functions::{Datum, Oid};
@@ -19,7 +18,6 @@ use redoubt_statement::running::{ALL_ROWS, RunningStatement};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
-use redoubt_version::Leniency;
 use std::cell::RefCell;
 
 /// The queries of a session's running FOR loops whose bodies may end the transaction, with the outermost loop first.
@@ -45,9 +43,6 @@ struct RunningLoopQuery {
     meter: NestedUsageMeter,
     /// The functions that the statement has called; see [`StatementScope::swap_called_functions`].
     called_functions: Vec<(Oid, Oid)>,
-    /// Two nesting depths at the start of the loop: how many enclosing calls run with the privileges of an object's
-    /// owner, and the subtransaction depth.
-    nesting_depths_at_start: (u32, usize),
 }
 
 /// A FOR loop's handle to its entry in `ForLoopQueryStack`. Dropping the handle removes the entry.
@@ -70,7 +65,6 @@ impl<'s> LoopQueryHandle<'s> {
             source_fragment: origin,
             meter,
             called_functions: Vec::new(),
-            nesting_depths_at_start: owner_and_subtransaction_depths(caller.tx),
         };
         let mut entries = caller.routines.loop_queries.0.borrow_mut();
         entries.push(LoopQueryState::Running(Box::new(query)));
@@ -118,61 +112,17 @@ impl Drop for LoopQueryHandle<'_> {
 impl Caller<'_> {
     /// Materializes the remaining rows of all running FOR loops, before a COMMIT or ROLLBACK.
     pub(crate) fn materialize_loop_queries(self) -> PgResult<()> {
-        self.materialize_matching_queries(|query| match query.statement.changes_rows() {
-            true if self.tx.strict_mode_rejects(Leniency::CommitInChangingLoop) => {
-                Err(commit_in_modifying_loop_error())
-            }
-            _ => Ok(true),
-        })
-    }
-
-    /// Materializes the remaining rows of running FOR loops, unless `redoubt.strict` is on. This is called before a
-    /// utility statement, which may drop or rewrite what a loop's query reads. It is also called before switching to a
-    /// routine's owner, applying a routine's settings or starting a subtransaction, because the rows must not be
-    /// computed in any of those states.
-    #[inline]
-    pub(crate) fn materialize_loop_queries_early(self) -> PgResult<()> {
-        if self.routines.loop_queries.is_empty() || self.tx.strict_mode_rejects(Leniency::DdlUnderInnerQuery)
-        {
-            return Ok(());
-        }
-        let now = owner_and_subtransaction_depths(self.tx);
-        self.materialize_matching_queries(|query| {
-            Ok(query.nesting_depths_at_start == now
-                && !query.statement.changes_rows()
-                && !query.statement.is_aborted())
-        })
-    }
-
-    /// Materializes the remaining rows of running FOR loops if the routine that is about to be called has SECURITY
-    /// DEFINER or a SET clause, so that they are not computed with its role or settings.
-    #[inline]
-    pub(crate) fn materialize_before_call(self, routine: &PgProc) -> PgResult<()> {
-        if routine.prosecdef || routine.proconfig.is_some() {
-            self.materialize_loop_queries_early()
-        } else {
-            Ok(())
-        }
-    }
-
-    fn materialize_matching_queries(
-        self,
-        is_chosen: impl Fn(&RunningLoopQuery) -> PgResult<bool>,
-    ) -> PgResult<()> {
         let queries = &self.routines.loop_queries;
         let count = queries.0.borrow().len();
         for at in 0..count {
             let entry = match queries.take_entry(at) {
-                LoopQueryState::Running(query) => match is_chosen(&query) {
-                    Ok(true) => query.materialize(self.tx).inspect_err(|error| {
-                        queries.restore_entry(at, LoopQueryState::Failed(error.clone()))
-                    })?,
-                    chosen => {
-                        queries.restore_entry(at, LoopQueryState::Running(query));
-                        chosen?;
-                        continue;
-                    }
-                },
+                LoopQueryState::Running(query) if query.statement.changes_rows() => {
+                    queries.restore_entry(at, LoopQueryState::Running(query));
+                    return Err(commit_in_modifying_loop_error());
+                }
+                LoopQueryState::Running(query) => query
+                    .materialize(self.tx)
+                    .inspect_err(|error| queries.restore_entry(at, LoopQueryState::Failed(error.clone())))?,
                 other => other,
             };
             queries.restore_entry(at, entry);
@@ -181,25 +131,7 @@ impl Caller<'_> {
     }
 }
 
-impl Machine<'_> {
-    /// If any FOR loops are running in the session, discards the cached statement scope and materializes the loops'
-    /// remaining rows. See [`Caller::materialize_loop_queries_early`].
-    #[inline]
-    pub fn materialize_loop_queries_early(&mut self) -> PgResult<()> {
-        if self.caller.routines.loop_queries.is_empty() {
-            return Ok(());
-        }
-        self.invalidate_scope();
-        self.caller.materialize_loop_queries_early()
-    }
-}
-
 impl ForLoopQueryStack {
-    #[inline]
-    fn is_empty(&self) -> bool {
-        self.0.borrow().is_empty()
-    }
-
     /// Takes a FOR loop's entry out of this stack while its query runs, because the query may call functions that have
     /// their own loops.
     fn take_entry(&self, at: usize) -> LoopQueryState {
@@ -251,8 +183,4 @@ impl RunningLoopQuery {
         }
         Ok(rows)
     }
-}
-
-fn owner_and_subtransaction_depths(tx: Transaction<'_>) -> (u32, usize) {
-    (tx.security_definer_nesting_depth(), tx.subtransaction_depth())
 }

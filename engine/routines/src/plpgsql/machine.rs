@@ -97,9 +97,6 @@ pub(super) struct Machine<'s> {
     pub error_has_context: bool,
     /// The number of active FOR loops over data-modifying queries. The transaction may not end inside such a loop.
     pub active_dml_loop_count: u32,
-    /// The variables of the bound cursors that were opened under their declared names. A cursor counts only if it was
-    /// opened since its declaring block was last entered.
-    pub open_cursors: Vec<Slot>,
     /// The number of utility statements that the session's PL/pgSQL code had run when this call started.
     pub utility_statement_count_at_start: u64,
 }
@@ -144,7 +141,6 @@ impl<'s> Machine<'s> {
             error_context_activity: "",
             error_has_context: false,
             active_dml_loop_count: 0,
-            open_cursors: Vec::new(),
             utility_statement_count_at_start: caller.routines.utility_statement_count.get(),
         }
     }
@@ -456,13 +452,6 @@ impl RunningQuery<'_> {
         machine.set_frame_statement(None);
         machine.invalidate_scope();
         Ok(rows)
-    }
-
-    /// Cleans up after a statement has failed, when its error is not going to be raised.
-    pub fn abort(self, machine: &mut Machine<'_>) {
-        self.statement.abort();
-        machine.set_frame_statement(None);
-        machine.invalidate_scope();
     }
 }
 

@@ -11,7 +11,6 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{Oid, TupleDesc};
 use redoubt_sql::plpgsql::tree::{DiagnosticsItem, RaiseLevel, RaiseOption};
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// The index of a variable.
@@ -53,8 +52,6 @@ pub(crate) struct CompiledFunction {
     /// The catalog lookups made to resolve the function's types. `None` if other sessions were changing the catalogs at
     /// the time.
     pub(super) catalog_dependencies: Option<CatalogDependencies>,
-    /// The construct in the function, if any, that is only accepted while `redoubt.strict` is off.
-    pub(super) non_strict_construct: Option<Leniency>,
 }
 
 /// The declaration of a variable.

@@ -17,7 +17,6 @@ use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::nested_usage::NestedUsageMeter;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::changes_rows;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// The rows of a statement, either from a running query or already materialized.
@@ -299,7 +298,7 @@ impl<'s> Machine<'s> {
     }
 
     /// Runs one statement of an EXECUTE to completion, and discards its rows.
-    pub fn discard_rows(&mut self, rows: RowStream<'s>, dynamic: &DynamicSql) -> PgResult<()> {
+    fn discard_rows(&mut self, rows: RowStream<'s>, dynamic: &DynamicSql) -> PgResult<()> {
         self.consume_rows(rows, None, ExecutedSql::Execute(dynamic)).map(drop)
     }
 
@@ -463,7 +462,6 @@ impl<'s> Machine<'s> {
             UtilityStatement::Show { .. } | UtilityStatement::Explain(_) => {}
             other => self.require_volatile(&other.command_tag())?,
         }
-        self.materialize_loop_queries_early()?;
         self.begin_statement()?;
         self.caller.routines.utility_statement_count.update(|count| count + 1);
         let columns = self
@@ -527,9 +525,7 @@ impl<'s> Machine<'s> {
                 );
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             };
-            if self.caller.tx.strict_mode_rejects(Leniency::AssignedConstants) {
-                self.function.variables[target.slot].check_assignable()?;
-            }
+            self.function.variables[target.slot].check_assignable()?;
             let value = TypedValue { datum: value.clone(), ty: super::cast::column_type(attribute) };
             self.assign(&target, value)?;
         }

@@ -9,7 +9,7 @@ use crate::routine::ResultShape;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::StoreWriter;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl<'s> Machine<'s> {
@@ -87,44 +87,17 @@ impl<'s> Machine<'s> {
     }
 
     /// Runs all but the last statement of a RETURN QUERY EXECUTE, and removes them from `dynamic`. Returns how many
-    /// rows they added to the function's result. If any of them does not match the result type, all their rows are
-    /// discarded, whereas PostgreSQL raises an error.
+    /// rows they added to the function's result.
     fn run_all_but_last_statement(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
-        let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);
+        let mut count = 0;
         for statement in Vec::from_iter(dynamic.statements.drain(..earlier)) {
-            let is_strict = self.caller.tx.strict_mode_rejects(Leniency::DiscardedReturnQueries);
             let Some(rows) = self.start_dynamic_statement(dynamic, &statement)? else {
-                if is_strict {
-                    return Err(no_tuples_error(&statement.kind.command_tag(), &dynamic.origin));
-                }
-                all_fit = false;
-                continue;
+                return Err(no_tuples_error(&statement.kind.command_tag(), &dynamic.origin));
             };
-            all_fit &= is_strict || self.matches_result_columns(&columns_to_desc(&rows.columns()))?;
-            if all_fit {
-                self.append_stream_to_result(rows)?;
-            } else {
-                self.discard_rows(rows, dynamic)?;
-            }
+            count += self.append_stream_to_result(rows)?;
         }
-        if !all_fit {
-            self.result_rows().store.truncate(rows_before)?;
-        }
-        Ok((self.result_rows().store.len() - rows_before) as u64)
-    }
-
-    /// Whether PostgreSQL would accept these columns as the function's result columns.
-    fn matches_result_columns(&mut self, given: &TupleDesc) -> PgResult<bool> {
-        let is_accepted = matches!(self.checked_result_type(given), Ok(Some(_)));
-        match self.function.result_shape {
-            ResultShape::Void => Ok(matches!(&given.attrs[..], [only] if only.type_oid == types::VOID)),
-            // For a domain over a composite type, PostgreSQL expects the composite type's columns.
-            ResultShape::Scalar(oid) if is_accepted => self.catalog_lookup(|catalog| {
-                Ok(catalog.require_type_info(catalog.base_type(oid, -1)?.0)?.typtype != 'c')
-            }),
-            _ => Ok(is_accepted),
-        }
+        Ok(count)
     }
 
     /// Checks a query's columns against the function's result type. Returns that type and its columns, if they are

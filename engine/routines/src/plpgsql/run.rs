@@ -255,7 +255,6 @@ impl Machine<'_> {
                 None if self.function.variables[*slot].cursor_index.is_some()
                     && !Behavior::UnnamedCursors.is_enabled() =>
                 {
-                    self.open_cursors.retain(|open| open != slot);
                     TypedValue { datum: Datum::Text(self.function.variables[*slot].name.clone()), ty }
                 }
                 // Use a NULL of the base type, so that the cast lets a domain reject it.
@@ -278,7 +277,6 @@ impl Machine<'_> {
     fn run_with_handlers(&mut self, body: &[Statement], handlers: &ExceptionSection) -> PgResult<Flow> {
         let before = (self.line, self.error_context_activity);
         self.store_pending_rows()?;
-        self.materialize_loop_queries_early()?;
         self.caller.tx.host.begin_subtransaction()?;
         self.invalidate_scope();
         let (level, writing_loops) = (self.caller.tx.subtransaction_depth(), self.active_dml_loop_count);

@@ -24,7 +24,7 @@ pub fn call_trigger(caller: Caller<'_>, mut trigger_data: TriggerData<'_>) -> Pg
     if let Some(function) = version.and_then(|version| caller.routines.find_trigger_function(key, version))
         && let Some(row) = &function.proc_row
     {
-        flush_deferred_work_before_trigger(caller, row, &trigger_data)?;
+        flush_deferred_work_before_trigger(row, &trigger_data)?;
         return run_nested_call(caller.tx, row, || run_trigger(caller, &function, &env, &mut trigger_data));
     }
     let row = scope.catalog().proc_by_oid(trigger_data.trigger.tgfoid)?;
@@ -42,7 +42,7 @@ pub fn call_trigger(caller: Caller<'_>, mut trigger_data: TriggerData<'_>) -> Pg
         let message = format!("trigger functions in language {name}, as {} is,", row.proname);
         return Err(PgError::unsupported(message));
     }
-    flush_deferred_work_before_trigger(caller, &row, &trigger_data)?;
+    flush_deferred_work_before_trigger(&row, &trigger_data)?;
     run_nested_call(caller.tx, &row, || {
         let shape = CallSignature {
             function: row.oid,
@@ -52,26 +52,20 @@ pub fn call_trigger(caller: Caller<'_>, mut trigger_data: TriggerData<'_>) -> Pg
             trigger_table: caller.routines.table_oid_for_cache_key(key),
         };
         let function = get_or_compile(caller, Some(&env), &row, shape)?;
-        // Whether a leniency is granted depends on a setting, so such a function is checked at every call.
-        if let Some(version) = version.filter(|_| function.non_strict_construct.is_none()) {
+        if let Some(version) = version {
             caller.routines.record_trigger_function(key, version, &function);
         }
         run_trigger(caller, &function, &env, &mut trigger_data)
     })
 }
 
-/// Before a trigger function is called, finishes work that the calling statements have deferred, such as storing
-/// buffered rows. That work must not run under the function's role or settings.
+/// Stores the calling statement's buffered rows, if that would otherwise happen under the function's role or settings.
 #[inline]
-fn flush_deferred_work_before_trigger(
-    caller: Caller<'_>,
-    row: &PgProc,
-    trigger_data: &TriggerData<'_>,
-) -> PgResult<()> {
+fn flush_deferred_work_before_trigger(row: &PgProc, trigger_data: &TriggerData<'_>) -> PgResult<()> {
     if row.prosecdef || row.proconfig.is_some() {
         trigger_data.store_pending_rows()?;
     }
-    caller.materialize_before_call(row)
+    Ok(())
 }
 
 fn run_trigger(

@@ -3,7 +3,7 @@
 use super::result::shape_of_result;
 use super::search_path::fixed_search_path;
 use super::sql::{ParsedStatement, argument_names, check_result, final_statement_error, parse_body};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, output_parameter_types};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_unexecuted_statement, output_parameter_types};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
@@ -80,7 +80,8 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
             }
             continue;
         };
-        let (mut query, params) = analyze_statement(dml, context(params.clone())).map_err(in_body)?;
+        let (mut query, params) =
+            analyze_unexecuted_statement(dml, context(params.clone())).map_err(in_body)?;
         if at == last {
             check_result(&mut query, &shape, &declared, context(params)).map_err(in_body)?;
         }

@@ -442,7 +442,6 @@ fn run_body(
     args: &[Datum],
     each: &mut dyn FnMut(Datum) -> PgResult<()>,
 ) -> PgResult<()> {
-    caller.materialize_before_call(&function.proc_row)?;
     run_nested_call(env.tx, &function.proc_row, || {
         let Some(last) = function.statements.len().checked_sub(1) else {
             return match function.result_shape {
@@ -507,7 +506,6 @@ fn run_utility(
             refuse(format!("{} is not allowed in a non-volatile function", utility.command_tag()))
         }
         _ => {
-            caller.materialize_loop_queries_early()?;
             let bound = BoundParams::from_named(&function.params, args);
             caller
                 .host

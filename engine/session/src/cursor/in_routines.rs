@@ -18,7 +18,6 @@ use redoubt_statement::client::OutputColumn;
 use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::{StatementScope, analyze_context};
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 impl Session {
@@ -129,9 +128,7 @@ impl Session {
         // Remove the cursor from the table while it runs, because its query may use other cursors.
         let Some(mut cursor) = self.cursors.borrow_mut().remove(name) else { return Ok(()) };
         let kept = match cursor.query {
-            CursorQuery::Modifying(..) if self.tx().strict_mode_rejects(Leniency::CommitInChangingLoop) => {
-                Err(commit_in_modifying_loop_error())
-            }
+            CursorQuery::Modifying(..) => Err(commit_in_modifying_loop_error()),
             _ if cursor.snapshot.is_some() => cursor.materialize_all(self),
             _ => Ok(()),
         };

@@ -13,11 +13,10 @@ use redoubt_statement::temporary::SCHEMA_OWNER;
 use std::sync::Arc;
 
 /// Settings of the migration sessions. They override those of the server, the database and the role.
-const MIGRATION_SESSION_SETTINGS: [(&str, &str); 10] = [
+const MIGRATION_SESSION_SETTINGS: [(&str, &str); 9] = [
     ("default_transaction_read_only", "off"),
     ("default_transaction_isolation", "read committed"),
     ("array_nulls", "on"),
-    ("redoubt.strict", "off"),
     ("xmloption", "content"),
     ("IntervalStyle", "postgres"),
     ("lc_monetary", "C"),
@@ -75,6 +74,7 @@ impl Instance {
             },
         )?;
         session.info.backend.set_lock_timeout(std::time::Duration::from_secs(1));
+        session.state.is_recreating_definition.set(true);
         Ok(session)
     }
 

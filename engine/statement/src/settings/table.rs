@@ -384,7 +384,6 @@ parameters! {
     MovableTls "redoubt.movable_tls" ParameterKind::Bool, "on", Sighup, [], "Connections and Authentication / SSL", "Whether new sessions with TLS can move in a switchover; if off, rustls alone serves them.";
     PauseAfter "redoubt.pause_after_s" ParameterKind::Int(0, 86_400, Unit::S), "0", Postmaster, [], "Redoubt", "Time without connections after which the instances stop until the next connection; 0 is never.";
     StoragePushdown "redoubt.storage_pushdown" ParameterKind::Enum(&["auto", "on", "off"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Whether storage nodes filter the pages of a sequential scan that are not cached.";
-    Strict "redoubt.strict" ParameterKind::Bool, "off", User, [], "Version and Platform Compatibility / Other Platforms and Clients", "Whether to reject SQL that Redoubt accepts but PostgreSQL does not.";
     SubscriptionSettings "redoubt.subscription_settings" ParameterKind::Text, "", Superuser, [SuperuserOnly], "Redoubt", "Settings of subscriptions' workers, as JSON: an object of names and values for each subscription.";
     TailSegments "redoubt.tail_segments" ParameterKind::Bool, "on", Postmaster, [], "Redoubt", "Whether a new volume on node processes keeps its page images on three of the six.";
     Prewarm "redoubt.prewarm" ParameterKind::Bool, "on", Postmaster, [], "Redoubt", "Whether a starting server prefetches the pages that it had cached before.";

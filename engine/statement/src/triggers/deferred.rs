@@ -11,7 +11,6 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_plan::CatalogReader;
 use redoubt_plan::metadata::{PlanCatalog, TableWriteInfo};
 use redoubt_sql::tree::ObjectName;
-use redoubt_version::Leniency;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -71,15 +70,10 @@ impl Transaction<'_> {
         if self.state.triggers.deferred_events.borrow().has_pending_for(table.oid) {
             return Err(pending_events_error(table, statement));
         }
-        if self.strict_mode_rejects(Leniency::DdlUnderActionEvents) {
-            self.check_no_action_events(table, statement)?;
-        }
-        Ok(())
+        self.check_no_action_events(table, statement)
     }
 
-    /// Fails if a foreign key action has changed a table, and the events of that change are still pending. Commands
-    /// that add a column, or replace or drop the table's storage, call this, because [`Self::check_no_pending_events`] counts these events
-    /// only with `redoubt.strict`.
+    /// Fails if a foreign key action has changed a table, and the events of that change are still pending.
     ///
     /// # Errors
     /// `55006` if such events are pending.

@@ -7,7 +7,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::Ident;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 
 /// Converts a storage mode's name to its `pg_attribute.attstorage` code.
 pub(crate) fn storage_code(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
@@ -94,13 +94,6 @@ pub(crate) fn merge_compression(column: &mut redoubt_catalog::ddl::NewColumn, ot
 
 fn check_toastable(scope: &StatementScope<'_>, type_oid: Oid, otherwise: &str) -> PgResult<()> {
     if scope.catalog().require_type(type_oid)?.typstorage != 'p' {
-        return Ok(());
-    }
-    let base = scope.catalog().require_type(scope.catalog().base_type(type_oid, -1)?.0)?;
-    let input = scope.catalog().proc_by_oid(base.row.typinput)?;
-    let is_of_extension =
-        input.is_some_and(|input| redoubt_functions::extension::lookup_symbol(&input.prosrc).is_some());
-    if is_of_extension && !scope.tx.strict_mode_rejects(Leniency::StorageOfPlainTypes) {
         return Ok(());
     }
     let shown = scope.catalog().format_type(type_oid, None, &scope.search_path)?;

@@ -18,7 +18,7 @@ use redoubt_sql::tree::{Expr, Ident};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 use std::collections::BTreeSet;
 
 /// Implements SET EXPRESSION. Stored values are recomputed and must satisfy the table's constraints.
@@ -111,9 +111,6 @@ pub(crate) fn check_may_drop_expression(
     name: &Ident,
     only: bool,
 ) -> PgResult<()> {
-    if !tx.strict_mode_rejects(Leniency::PartialDropExpression) {
-        return Ok(());
-    }
     if only && !lock_children(tx, table)?.is_empty() {
         let message = "ALTER TABLE / DROP EXPRESSION must be applied to child tables too";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));

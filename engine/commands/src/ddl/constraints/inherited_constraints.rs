@@ -16,7 +16,7 @@ use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstrai
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::parse_expression_for_copy;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 
 /// Implements ADD CONSTRAINT. A CHECK constraint is also added to the table's descendants.
 pub(crate) fn add_constraint_recursively(
@@ -129,7 +129,7 @@ pub(crate) fn drop_constraint_in_tree(
 /// Checks that a CHECK or NOT NULL constraint may be dropped from this table with ONLY.
 pub(crate) fn check_may_drop_with_only(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     if table.kind != 'p'
-        || !tx.strict_mode_rejects(Leniency::DropFromOnlyPartitioned)
+        || Behavior::DropFromOnlyPartitioned.is_enabled()
         || StatementScope::current(tx)?.catalog().direct_children(table.oid)?.is_empty()
     {
         return Ok(());

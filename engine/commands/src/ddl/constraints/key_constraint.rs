@@ -15,7 +15,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Ident, IndexConstraint};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// A PRIMARY KEY or UNIQUE constraint as written in the statement.
@@ -156,7 +156,7 @@ fn set_key_columns_not_null(
 fn add_key_using_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
     let wanted = spec.index.existing_index.as_ref().expect("the caller has looked");
     let index = find_usable_index(scope, table, wanted, spec)?;
-    if table.kind == 'p' && scope.tx.strict_mode_rejects(Leniency::PartitionedUsingIndex) {
+    if table.kind == 'p' {
         let message = "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }

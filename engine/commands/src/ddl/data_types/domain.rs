@@ -23,7 +23,6 @@ use redoubt_statement::stored_text::{
     canonical_sql, expression_to_stored, read_standalone_expression, with_analyze_context,
 };
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// A domain's CHECK constraint.
@@ -169,25 +168,14 @@ fn add_domain_check(
     let catalog = scope.catalog();
     let row = catalog.require_type(domain)?;
     let shape = domain_value_pseudo_table(&row.row, &catalog)?;
-    let analyzed = |type_oid| {
-        let value = redoubt_functions::Attribute { type_oid, ..shape.desc.attrs[0].clone() };
-        let shape = redoubt_analyze::ExpressionTableInfo {
-            desc: redoubt_functions::TupleDesc::new(vec![value]),
-            ..shape.clone()
-        };
-        with_analyze_context(&scope, |context| analyze_check(check.expr, &shape, context))
-            .map_err(strip_position)
+    // VALUE has the type that the domain is directly based on, which may be another domain.
+    let value = redoubt_functions::Attribute { type_oid: row.row.typbasetype, ..shape.desc.attrs[0].clone() };
+    let shape = redoubt_analyze::ExpressionTableInfo {
+        desc: redoubt_functions::TupleDesc::new(vec![value]),
+        ..shape
     };
-    // VALUE has the domain's underlying type. Unlike in PostgreSQL, a domain over an enum can use the enum's operators.
-    let expr = match analyzed(row.row.typbasetype) {
-        Err(error)
-            if error.code() == code::UNDEFINED_FUNCTION
-                && !scope.tx.strict_mode_rejects(Leniency::NestedEnumDomainOperators) =>
-        {
-            analyzed(shape.desc.attrs[0].type_oid)
-        }
-        other => other,
-    }?;
+    let expr = with_analyze_context(&scope, |context| analyze_check(check.expr, &shape, context))
+        .map_err(strip_position)?;
     scope.check_expression_type_usage(check.expr, &expr)?;
     let references = expr_references(&expr);
     let ddl = Ddl::new(scope.store(), &scope.search_path);

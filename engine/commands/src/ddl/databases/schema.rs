@@ -9,7 +9,6 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateSchema, ObjectName, Persistence, RoleSpec, StatementKind, UtilityStatement};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// Creates a schema, and calls `run` for each statement embedded in the CREATE SCHEMA.
@@ -62,7 +61,7 @@ fn create_elements(
             return Err(PgError::internal("an element of a schema is a utility statement"));
         };
         check_element_schema(utility, name)?;
-        if is_temporary(utility) && tx.strict_mode_rejects(Leniency::TemporarySchemaElements) {
+        if is_temporary(utility) {
             let message = "cannot create temporary relation in non-temporary schema";
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }

@@ -19,7 +19,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::{LockOutcome, LockTag, LockWait};
-use redoubt_version::{Leniency, is_built_in};
+use redoubt_version::is_built_in;
 
 const DEFAULT_TABLESPACE_OID: Oid = 1663;
 const GLOBAL_TABLESPACE_OID: Oid = 1664;
@@ -138,14 +138,14 @@ pub(crate) fn assign_tablespace(
     Ddl::new(scope.store(), &scope.search_path).set_tablespace(relation.oid, stored)
 }
 
-/// Assigns a new table to a tablespace, like [`assign_tablespace`]. Naming the default tablespace may be rejected for a
+/// Assigns a new table to a tablespace, like [`assign_tablespace`]. Naming the default tablespace is rejected for a
 /// partitioned table, because the catalogs cannot distinguish that from naming none.
 pub(crate) fn assign_table_tablespace(
     tx: Transaction<'_>,
     table: Oid,
     specified: Option<&Ident>,
 ) -> PgResult<()> {
-    if let Some(name) = specified.filter(|_| tx.strict_mode_rejects(Leniency::PartitionedDefaultTablespace)) {
+    if let Some(name) = specified {
         let scope = StatementScope::current(tx)?;
         if scope.relation(table)?.kind == 'p'
             && find_row_by_name::<PgTablespace>(&scope, name)?.oid == database_tablespace(&scope)?

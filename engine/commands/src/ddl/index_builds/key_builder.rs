@@ -10,7 +10,6 @@ use redoubt_functions::{Datum, Oid, TupleDesc, io};
 use redoubt_plan::compile_row_program;
 use redoubt_plan::metadata::{IndexInfo, PlannerContext};
 use redoubt_statement::scope::StatementScope;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// Computes an index's keys from table rows.
@@ -54,11 +53,10 @@ impl IndexKeyBuilder {
         })
     }
 
-    /// Under `redoubt.strict`, handles a partial index's predicate that references no column: evaluates it once, before
-    /// the first row. If the result is true, the predicate is not evaluated again.
+    /// Evaluates a partial index's predicate once, before the first row, if it references no column. If the result is
+    /// true, the predicate is not evaluated again.
     pub(super) fn evaluate_constant_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if let Some(predicate) = &self.index.predicate
-            && scope.tx.strict_mode_rejects(Leniency::FailingConstantPredicate)
             && properties::is_immutable(predicate)
             && !visit::any_node(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
             && matches!(crate::ddl::tables::rewrite::evaluate_constant(scope, predicate)?, Datum::Bool(true))

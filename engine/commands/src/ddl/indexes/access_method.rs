@@ -14,7 +14,7 @@ use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 
 pub(crate) fn create_access_method(
     tx: Transaction<'_>,
@@ -115,7 +115,6 @@ pub(crate) fn method_for_relkind(
             resolve_table_method(scope, specified)
         }
         None => Ok(0),
-        Some("heap") if !scope.tx.strict_mode_rejects(Leniency::PartitionedAccessMethod) => Ok(0),
         Some(_) => Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "specifying a table access method is not supported on a partitioned table",

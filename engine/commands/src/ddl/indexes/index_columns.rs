@@ -17,7 +17,6 @@ use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{expression_table_info, expression_to_stored, with_analyze_context};
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// `pg_namespace.oid` of `pg_catalog`.
@@ -182,7 +181,7 @@ impl IndexColumns {
         warn_if_cast_can_vary(scope, &element.expr, &expr)?;
         self.references.merge_from(expr_references(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
-        if scope.tx.strict_mode_rejects(Leniency::PseudoTypeIndexKeys)
+        if !scope.tx.state.is_recreating_definition.get()
             && !matches!(element.expr, ast::Expr::Stored(_))
             && scope.catalog().require_type_info(ty.type_oid)?.typtype == 'p'
         {

@@ -16,7 +16,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// Sets or removes the comment on an object.
@@ -214,10 +214,7 @@ pub(crate) fn resolve_object_by_name(
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
     let schema = scope.resolve_schema_qualifier(name)?;
-    let path = match scope.tx.strict_mode_rejects(Leniency::UnqualifiedTemporaryObjects) {
-        true => scope.catalog().path_without_temp_schema(&scope.search_path),
-        false => scope.search_path.clone(),
-    };
+    let path = scope.catalog().path_without_temp_schema(&scope.search_path);
     let found = scope.catalog().find_object_by_name(class, schema, &path, name.last_part().as_str())?;
     let (oid, word) = found;
     let shown = relation_display_name(name);

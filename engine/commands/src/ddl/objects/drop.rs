@@ -3,7 +3,7 @@
 
 use super::find_object::find_object;
 use crate::ddl::roles::owner::check_object_owner;
-use crate::ddl::tables::truncate::{check_storage_not_in_use, in_use_error};
+use crate::ddl::tables::truncate::{check_not_in_use, in_use_error};
 use redoubt_catalog::WriteStore;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, DropResult, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, SqlState, code};
@@ -127,7 +127,7 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
             if address.class == class::RELATION
                 && let Some(relation) = scope.catalog().relation_by_oid(address.object)?
             {
-                check_storage_not_in_use(tx, &relation, &format!("DROP {}", drop.object.tag_name()))?;
+                check_not_in_use(tx, &relation, &format!("DROP {}", drop.object.tag_name()))?;
             }
             return Ok(address);
         }

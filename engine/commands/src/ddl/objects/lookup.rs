@@ -9,7 +9,7 @@ use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
-use redoubt_version::{Behavior, Leniency, is_built_in};
+use redoubt_version::{Behavior, is_built_in};
 use std::sync::Arc;
 
 /// Finds a relation by name and locks it. Returns `None` if it does not exist and `missing_ok` is set. The lookup is
@@ -61,12 +61,8 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
     check_not_system(relation)
 }
 
-/// Checks that the current role owns a child table that ALTER TABLE reaches through its parent. The check is skipped if
-/// `Leniency::AlterOthersChildren` permits altering children that other roles own.
+/// Checks that the current role owns a child table that ALTER TABLE reaches through its parent.
 pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    if !tx.strict_mode_rejects(Leniency::AlterOthersChildren) {
-        return Ok(());
-    }
     check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)
 }
 

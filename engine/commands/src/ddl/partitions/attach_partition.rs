@@ -47,7 +47,7 @@ pub(crate) fn attach_partition(
     let resolved = resolve_bound(&scope, &others.key, bound)?;
     check_new_bound(&scope, &table.name, &others, &resolved, bound)?;
     let parent = scope.relation(parent.oid)?;
-    check_no_transition_row_triggers(tx, &table, "a partition", "on partitions")?;
+    check_no_transition_row_triggers(&table, "a partition", "on partitions")?;
     merge_columns_into_existing(&scope, &table, &parent)?;
     merge_constraints_into_existing(&scope, &table, &parent)?;
     record_partition(&scope, table.oid, &parent, &others, &resolved)?;

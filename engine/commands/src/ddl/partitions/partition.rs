@@ -24,7 +24,6 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::expression_to_stored;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// The parent and bound of a new partition.
@@ -104,7 +103,7 @@ pub(crate) fn columns_of_partition(
             let message = "identity columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        if new.generated != '\0' && scope.tx.strict_mode_rejects(Leniency::ChildGenerationExpression) {
+        if new.generated != '\0' && !redoubt_version::Behavior::ChildGenerationExpressions.is_enabled() {
             let message = "generated columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }

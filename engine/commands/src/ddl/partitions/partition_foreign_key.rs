@@ -20,7 +20,7 @@ use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 
 /// Creates a partition's child constraints: one for each foreign key of its parent table, and one for each foreign key
 /// that references its parent table. If `check` is set, the partition's rows are verified.
@@ -39,15 +39,12 @@ pub(crate) fn inherit_foreign_keys(
         );
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    if tx.strict_mode_rejects(Leniency::AttachReferencedPartitions) {
-        let tree = StatementScope::current(tx)?.catalog().all_inheritors(partition)?;
-        if let Some(key) = parent.foreign_keys().find(|key| tree.iter().any(|(oid, _)| *oid == key.confrelid))
-        {
-            return Err(crate::ddl::tables::truncate::in_use_error(
-                "ALTER TABLE",
-                &load_relation(tx, key.confrelid)?.name,
-            ));
-        }
+    let tree = StatementScope::current(tx)?.catalog().all_inheritors(partition)?;
+    if let Some(key) = parent.foreign_keys().find(|key| tree.iter().any(|(oid, _)| *oid == key.confrelid)) {
+        return Err(crate::ddl::tables::truncate::in_use_error(
+            "ALTER TABLE",
+            &load_relation(tx, key.confrelid)?.name,
+        ));
     }
     // Do this first, so that an existing key that gets attached to the parent's does not get a child constraint whose
     // name would then go unused.

@@ -20,7 +20,6 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::normalized_sql_for_comparison;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// Ensures that a partition has an index for each index of its parent, by attaching a matching one or creating it.
@@ -105,7 +104,28 @@ pub(crate) fn inherit_index(
             return set_parent_index(tx, own.oid, parent.oid);
         }
     }
-    let schema = schema_name(tx, &table)?;
+    let is_copied_unchecked = has_other_collation_than_partition_key(&scope, parent)?;
+    drop(scope);
+    let create = || create_child_index(tx, &table, parent, constraint);
+    let made = if is_copied_unchecked { tx.run_without_usage_and_create_checks(create) } else { create() }?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    if let Some(key) = ddl.constraint_of_index(made)? {
+        ddl.change_constraint(key, |row| row.connoinherit = false)?;
+    }
+    set_parent_index(tx, made, parent.oid)
+}
+
+/// Creates a copy of the parent's index on a partition, and of that index's constraint if it has one.
+fn create_child_index(
+    tx: Transaction<'_>,
+    table: &Relation,
+    parent: &Arc<Index>,
+    constraint: Option<Oid>,
+) -> PgResult<Oid> {
+    let partition = table.oid;
+    let scope = StatementScope::current(tx)?;
+    let schema = schema_name(tx, table)?;
     let made = match constraint {
         Some(constraint) => {
             let row = scope.catalog().constraint_by_oid(constraint)?;
@@ -135,13 +155,7 @@ pub(crate) fn inherit_index(
             create_index_in_transaction(tx, &create)?
         }
     };
-    let made = made.ok_or_else(|| PgError::internal("no index was made for a partition"))?;
-    let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.search_path);
-    if let Some(key) = ddl.constraint_of_index(made)? {
-        ddl.change_constraint(key, |row| row.connoinherit = false)?;
-    }
-    set_parent_index(tx, made, parent.oid)
+    made.ok_or_else(|| PgError::internal("no index was made for a partition"))
 }
 
 /// Makes a partition's index, and the constraint that it enforces, children of the partitioned table's index and
@@ -248,6 +262,23 @@ fn validate_partitioned_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
     Ok(())
 }
 
+/// Whether a key of a partitioned table has a partition key column only under another collation. Releases up to 0.6.0
+/// accepted such keys, and new partitions must still get them.
+fn has_other_collation_than_partition_key(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
+    if !index.row.indisunique && !index.row.indisexclusion {
+        return Ok(false);
+    }
+    let env = scope.env();
+    let catalog =
+        CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: scope };
+    let keys = &index.columns[..index.key_column_count];
+    let partition_key = catalog.partition_key(&*scope.relation(index.table)?)?;
+    Ok(partition_key
+        .columns
+        .iter()
+        .any(|column| keys.iter().all(|key| (key.attnum, key.collation) != (column.attno, column.collation))))
+}
+
 /// Checks that a key on a partitioned table includes all partition key columns. Only then can each partition enforce it
 /// independently.
 pub(crate) fn check_key_covers_partition_key(
@@ -272,8 +303,7 @@ pub(crate) fn check_key_covers_partition_key(
         }
         let found = index.columns[..index.key_column_count].iter().position(|own| {
             own.attnum == column.attno
-                && (own.collation == column.collation
-                    || !scope.tx.strict_mode_rejects(Leniency::UniqueKeyCollation))
+                && (own.collation == column.collation || scope.tx.state.is_recreating_definition.get())
         });
         let found = match found {
             Some(at)

@@ -13,7 +13,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::normalized_sql_for_comparison;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::{Behavior, Leniency};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// Locks a table's descendants exclusively, and returns the table and its descendants, each with its number of parents
@@ -107,7 +107,7 @@ pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectNam
     if child.parents.contains(&parent.oid) {
         return Err(duplicate_parent_error(&parent));
     }
-    check_no_transition_row_triggers(tx, &child, "an inheritance child", "in inheritance hierarchies")?;
+    check_no_transition_row_triggers(&child, "an inheritance child", "in inheritance hierarchies")?;
     merge_columns_into_existing(&scope, &child, &parent)?;
     merge_constraints_into_existing(&scope, &child, &parent)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
@@ -145,7 +145,7 @@ pub(crate) fn merge_columns_into_existing(
         }
         crate::ddl::columns::generated::check_existing_column_generation(row, own)?;
         if row.attgenerated != '\0'
-            && scope.tx.strict_mode_rejects(Leniency::ChildGenerationExpression)
+            && !Behavior::ChildGenerationExpressions.is_enabled()
             && let (Some(ours), Some(theirs)) =
                 (child.column_default(own.attnum), parent.column_default(row.attnum))
             && normalized_sql_for_comparison(scope, &ours.expression, child)?
@@ -246,15 +246,10 @@ fn check_may_change_parents(child: &Relation) -> PgResult<()> {
 
 /// Rejects a child table that has row triggers with transition tables, because a statement on the parent does not
 /// collect transition rows for the child.
-pub(crate) fn check_no_transition_row_triggers(
-    tx: Transaction<'_>,
-    child: &Relation,
-    role: &str,
-    place: &str,
-) -> PgResult<()> {
+pub(crate) fn check_no_transition_row_triggers(child: &Relation, role: &str, place: &str) -> PgResult<()> {
     let mut of_rows = child.triggers.iter().filter(|trigger| trigger.is_row_level());
     let found = of_rows.find(|trigger| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some());
-    let Some(trigger) = found.filter(|_| tx.strict_mode_rejects(Leniency::ChildTransitionTables)) else {
+    let Some(trigger) = found else {
         return Ok(());
     };
     let message =

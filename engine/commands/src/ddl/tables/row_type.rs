@@ -11,7 +11,6 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{expression_table_info, read_standalone_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Leniency;
 use std::collections::BTreeSet;
 
 /// Rejects changing a table's row type if values of that type are stored in columns of other tables.
@@ -27,9 +26,6 @@ pub(crate) fn check_row_type_not_stored(scope: &StatementScope<'_>, table: &Rela
 
 /// Rejects changing a column's type if an index of another table stores the table's row type.
 pub(crate) fn check_row_type_not_indexed(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
-    if !scope.tx.strict_mode_rejects(Leniency::RetypeIndexedRowType) {
-        return Ok(());
-    }
     let types = row_type_dependents(scope, table)?.types;
     for index in indexes_on_row_type(scope, table)?.iter().filter(|index| index.table != table.oid) {
         if let Some(at) = index.columns.iter().position(|column| types.contains(&column.type_oid)) {
@@ -46,9 +42,6 @@ pub(crate) fn check_no_default_in_stored_row_type(
     table: Oid,
     attnum: i16,
 ) -> PgResult<()> {
-    if !tx.strict_mode_rejects(Leniency::DefaultInStoredRowType) {
-        return Ok(());
-    }
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
     let is_stored = table.has_storage() && !table.desc.attrs[attnum as usize - 1].is_virtual();

@@ -20,7 +20,6 @@ use redoubt_statement::stored_text::{canonical_output_env, expression_to_stored}
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::{ROW_PARAMETER_NAMES, analyze_when_condition};
 use redoubt_txn::LockMode;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 fn invalid_definition_error(message: impl Into<String>) -> PgError {
@@ -268,20 +267,15 @@ pub(crate) fn enable_triggers(
     let letter = state.catalog_code();
     let mut chosen = Vec::new();
     for trigger in &table.triggers {
-        // The table's owner may enable a deferrable key's recheck trigger, but not disable it.
-        let is_tolerated = matches!(target, TriggerTarget::All)
-            && trigger.is_unique_key_recheck()
-            && !tx.session_info.is_superuser()
-            && !tx.strict_mode_rejects(Leniency::OwnerSwitchesAllTriggers);
         let wanted = match target {
             TriggerTarget::Named(name) => *trigger.tgname == *name.name,
-            TriggerTarget::All => !is_tolerated || letter == 'O' && trigger.tgenabled != 'A',
+            TriggerTarget::All => true,
             TriggerTarget::User => !trigger.tgisinternal,
         };
         if !wanted {
             continue;
         }
-        if trigger.tgisinternal && !tx.session_info.is_superuser() && !is_tolerated {
+        if trigger.tgisinternal && !tx.session_info.is_superuser() {
             let message = format!("permission denied: \"{}\" is a system trigger", trigger.tgname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
@@ -467,9 +461,9 @@ fn analyze_trigger_condition(
         let message = format!("argument of WHEN must be type boolean, not type {shown}");
         return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(raw.location())));
     }
-    let (mut error, mut is_final) = (None, false);
+    let mut error = None;
     visit::visit(&expr, 0, &mut |node, _| {
-        let (Expr::Param { number, .. }, false) = (node, is_final) else { return true };
+        let (Expr::Param { number, .. }, None) = (node, &error) else { return true };
         let is_new = number.is_multiple_of(2);
         let written = create.old_new_references.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
         let refuse = |message: &str| Some(invalid_definition_error(message).at(written));
@@ -487,20 +481,12 @@ fn analyze_trigger_condition(
             }
             _ => None,
         };
-        // Earlier releases checked only the last reference to OLD or NEW. Keep that leniency if the trigger can still
-        // fire when the missing row is NULL.
-        is_final = error.as_ref().is_some_and(|error| {
-            error.code() == code::FEATURE_NOT_SUPPORTED
-                || rejects_null_row(&expr, *number)
-                || scope.tx.strict_mode_rejects(Leniency::MissingRowInTriggerCondition)
-        });
         true
     });
     if let Some(error) = error {
         return Err(error);
     }
-    if create.timing == TriggerTiming::Before && scope.tx.strict_mode_rejects(Leniency::EarlyGeneratedColumns)
-    {
+    if create.timing == TriggerTiming::Before {
         let written = create.old_new_references.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
         crate::ddl::columns::generated::check_before_trigger_condition(&expr, table)
             .map_err(|error| error.at(written))?;
@@ -508,27 +494,6 @@ fn analyze_trigger_condition(
     let references = condition_references(&expr, table.oid);
     scope.check_referenced_types(&references)?;
     Ok((expression_to_stored(scope, &expr)?, references))
-}
-
-/// Whether a condition can never be true when the given row parameter (OLD or NEW) is NULL.
-fn rejects_null_row(condition: &Expr, row: usize) -> bool {
-    match condition {
-        Expr::And(parts) => parts.iter().any(|part| rejects_null_row(part, row)),
-        Expr::Or(parts) => parts.iter().all(|part| rejects_null_row(part, row)),
-        _ => {
-            let mut over_rows = condition.clone();
-            visit::rewrite(&mut over_rows, 0, &mut |node, _| {
-                while let Expr::FieldSelect { arg, .. } = node {
-                    *node = (**arg).clone();
-                }
-                true
-            });
-            redoubt_plan::is_null_on_null_input(
-                &over_rows,
-                &|node| matches!(node, Expr::Param { number, .. } if *number == row),
-            )
-        }
-    }
 }
 
 /// Deparses a trigger condition to canonical SQL.

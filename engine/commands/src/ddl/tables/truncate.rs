@@ -16,7 +16,6 @@ use redoubt_sql::tree::{DropBehavior, RelationName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, PredicateCheckTarget};
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// Implements TRUNCATE.
@@ -125,7 +124,7 @@ fn check_truncatable(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
         let message = "cannot truncate temporary tables of other sessions";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    check_storage_not_in_use(tx, table, "TRUNCATE")
+    check_not_in_use(tx, table, "TRUNCATE")
 }
 
 /// Adds a table's descendants to the list of tables to truncate. The TRUNCATE privilege on the parent is sufficient.
@@ -158,7 +157,7 @@ fn add_descendants(
         if child.kind == 'f' {
             check_truncatable(tx, &child)?;
         }
-        check_storage_not_in_use(tx, &child, "TRUNCATE")?;
+        check_not_in_use(tx, &child, "TRUNCATE")?;
         tables.push(child);
     }
     Ok(())
@@ -246,22 +245,8 @@ pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement:
     if tx.is_table_in_use(table.oid) {
         return Err(in_use_error(statement, &table.name));
     }
-    if tx.strict_mode_rejects(Leniency::DdlUnderInnerQuery) {
-        check_not_used_by_active_query(tx, table, statement)?;
-    }
+    check_not_used_by_active_query(tx, table, statement)?;
     tx.check_no_pending_events(table, statement)
-}
-
-/// Checks that a relation is not in use before its storage is replaced or dropped. Stricter than [`check_not_in_use`]:
-/// unfinished queries run by routines and commands also count as using the relation.
-pub(crate) fn check_storage_not_in_use(
-    tx: Transaction<'_>,
-    relation: &Relation,
-    statement: &str,
-) -> PgResult<()> {
-    check_not_used_by_active_query(tx, relation, statement)?;
-    check_not_in_use(tx, relation, statement)?;
-    tx.check_no_action_events(relation, statement)
 }
 
 /// Checks that no unfinished query of this session is using a table's or index's storage.

@@ -311,11 +311,6 @@ impl RowDigestSort {
     }
 
     fn new(work: &WorkLimits, order: fn(&RowDigest, &RowDigest) -> PgResult<Ordering>) -> RowDigestSort {
-        // The query did not request these sorts, so apply the temporary file limit for stored results.
-        let work = &WorkLimits {
-            temp_file_limit_bytes: work.result_file_limit_bytes.or(work.temp_file_limit_bytes),
-            ..work.clone()
-        };
         RowDigestSort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
     }
 

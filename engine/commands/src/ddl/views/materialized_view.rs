@@ -10,7 +10,7 @@ use crate::ddl::tables::create_table_as::{ExplainCapture, fill_from_plan, new_co
 use crate::ddl::tables::rewrite::{evaluate_constant, rebuild_indexes};
 use crate::ddl::tables::row_check::qualified_table_name;
 use crate::ddl::tables::storage_options::table_options;
-use crate::ddl::tables::truncate::{check_storage_not_in_use, truncate_storage};
+use crate::ddl::tables::truncate::{check_not_in_use, truncate_storage};
 use redoubt_access::InsertBuffer;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{Params, analyze_statement, expr_references, query_references};
@@ -105,7 +105,7 @@ pub fn refresh_materialized_view(
     }
     let scope = StatementScope::current(tx)?;
     check_may_maintain(&scope, &view)?;
-    check_storage_not_in_use(tx, &view, "REFRESH MATERIALIZED VIEW")?;
+    check_not_in_use(tx, &view, "REFRESH MATERIALIZED VIEW")?;
     drop(scope);
     if concurrently {
         check_concurrent_refresh(tx, &view, with_data)?;

@@ -252,7 +252,7 @@ fn define_view(
 }
 
 fn check_convertible_to_view(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
-    crate::ddl::tables::truncate::check_storage_not_in_use(scope.tx, table, "CREATE RULE")?;
+    crate::ddl::tables::truncate::check_not_in_use(scope.tx, table, "CREATE RULE")?;
     if table.kind == 'p' || table.class.relispartition {
         let what = if table.kind == 'p' { "partitioned table" } else { "partition" };
         return Err(PgError::new(

@@ -9,7 +9,6 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
 use redoubt_plan::modify::{ModifyTable, PartitionRouter, RouterTarget, Routing};
 use redoubt_plan::partition::{HASH_SEED, combine_hashes};
-use redoubt_version::Leniency;
 
 impl ModifyTableState {
     /// Inserts the child's rows up to the next one that RETURNING outputs. Returns false at the end.
@@ -94,9 +93,7 @@ pub(super) fn check_returning_system_columns<'a>(
 ) -> PgResult<()> {
     /// The attribute numbers of the system columns in the tuple header, `cmax` to `xmin`.
     const HEADER_COLUMN_ATTNOS: std::ops::RangeInclusive<i16> = -5..=-2;
-    if !node.returning_system_columns.iter().any(|(attno, _)| HEADER_COLUMN_ATTNOS.contains(attno))
-        || !x.ctx.env.strict_mode_rejects(Leniency::RoutedSystemColumns)
-    {
+    if !node.returning_system_columns.iter().any(|(attno, _)| HEADER_COLUMN_ATTNOS.contains(attno)) {
         return Ok(());
     }
     let is_alike = |partition: &ModifyTable| {

@@ -5,7 +5,6 @@ use crate::plpgsql::program::*;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::plpgsql::tree::VariableRef;
 use redoubt_sql::tree::Ident;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// A block or loop that is being compiled, and the variables it declares.
@@ -85,22 +84,14 @@ impl Compiler<'_> {
         Ok(targets)
     }
 
-    /// Resolves a target of GET DIAGNOSTICS, which should not be a row variable.
+    /// Resolves a target of GET DIAGNOSTICS, which must not be a row variable.
     pub(super) fn resolve_scalar_target(&self, reference: &VariableRef) -> PgResult<Target> {
         let target = self.resolve_target(reference)?;
         if self.is_row(&target) {
             let message = format!("\"{}\" is not a scalar variable", reference.to_dotted_string());
-            let refusal = PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos()));
-            self.accept_unless_strict_mode(Leniency::DiagnosticsIntoRow, refusal)?;
+            return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
         }
         Ok(target)
-    }
-
-    /// Accepts a construct (`leniency`) that PostgreSQL rejects, or returns `error` if `redoubt.strict` is on. An
-    /// accepted construct is recorded in the compiled function, so that the function is not reused in strict mode.
-    pub(super) fn accept_unless_strict_mode(&self, leniency: Leniency, error: PgError) -> PgResult<()> {
-        self.required_leniency.set(Some(leniency));
-        if self.scope.tx.strict_mode_rejects(leniency) { Err(error) } else { Ok(()) }
     }
 
     pub(super) fn is_row(&self, target: &Target) -> bool {

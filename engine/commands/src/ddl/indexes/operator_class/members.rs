@@ -12,7 +12,7 @@ use redoubt_functions::{Oid, types};
 use redoubt_plan::partition::FORMAT_4_HASH_FUNCTION;
 use redoubt_sql::tree::{FamilyMember, ObjectName, ObjectRef, ObjectType, OpName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_version::{Leniency, is_built_in};
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// An operator family being modified.
@@ -171,18 +171,11 @@ impl OperatorFamily<'_, '_> {
 
     fn store_member(&self, slot: FamilyMemberKey, object: Oid, member: &FamilyMember) -> PgResult<()> {
         let ddl = Ddl::new(self.scope.store(), &self.scope.search_path);
-        if let Some(occupant) = self.existing_member(slot)? {
-            if !self.is_creating_only_opclass_for_type()?
-                || self.scope.tx.strict_mode_rejects(Leniency::LeftoverFamilyMembers)
-            {
-                return Err(PgError::new(
-                    code::DUPLICATE_OBJECT,
-                    self.format_member_message(slot, "already exists")?,
-                ));
-            }
-            // The member was left behind by a dropped class. Replace it, so that unlike in PostgreSQL the class can be
-            // recreated.
-            ddl.drop_objects(&[occupant], DeletionBehavior::Restrict)?;
+        if self.existing_member(slot)?.is_some() {
+            return Err(PgError::new(
+                code::DUPLICATE_OBJECT,
+                self.format_member_message(slot, "already exists")?,
+            ));
         }
         let btree = AccessMethodRef { oid: BTREE, name: "btree" };
         let sort_family = member
@@ -242,15 +235,6 @@ impl OperatorFamily<'_, '_> {
             (SPGIST, false) => slot.number <= 5,
             _ => true,
         })
-    }
-
-    /// Whether an operator class is being created and is the family's only class for its input type.
-    fn is_creating_only_opclass_for_type(&self) -> PgResult<bool> {
-        let Some(new) = self.new_class.filter(|_| !is_built_in(self.oid)) else { return Ok(false) };
-        let classes = self.scope.catalog().opclasses_of_method(self.method.oid)?;
-        Ok(classes
-            .iter()
-            .all(|row| row.oid == new.oid || (row.opcfamily, row.opcintype) != (self.oid, new.opcintype)))
     }
 
     fn existing_member(&self, slot: FamilyMemberKey) -> PgResult<Option<ObjectAddress>> {

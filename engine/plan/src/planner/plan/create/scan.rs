@@ -328,7 +328,7 @@ impl Builder<'_> {
                 columns,
                 is_composite,
                 expected_types,
-                unnests_records,
+                converts_fields: function.converts_fields,
                 expr: function.call.clone(),
                 is_volatile: is_volatile(&function.call),
                 is_correlated: redoubt_analyze::visit::any_node(&function.call, &mut |node, _| {

@@ -61,7 +61,6 @@ fn verify_node_chain(above: Vec<NodeKind>) -> String {
         is_parameter_sensitive: false,
         has_nonempty_table: false,
         may_check_domain_constraints: false,
-        has_side_effects: Default::default(),
         has_policies: false,
         tables_read_by_functions: Vec::new(),
         row_type_source_relations: Vec::new(),

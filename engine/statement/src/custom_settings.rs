@@ -1,27 +1,14 @@
-//! `redoubt.strict`, and the rules that it imposes on the names of custom settings.
-//!
-//! A cached plan is valid for only one state of the settings, so a plan built while `redoubt.strict` was off never runs
-//! while it is on.
+//! The rules for the names of custom settings.
 
-use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_version::Leniency;
 
 const PLPGSQL_PREFIX: &str = "plpgsql.";
 
 impl Transaction<'_> {
-    /// Whether the behavior that `leniency` describes is currently an error. It is still accepted while a stored
-    /// definition is being recreated.
-    pub fn strict_mode_rejects(self, leniency: Leniency) -> bool {
-        leniency
-            .is_rejected(self.settings.bool(Parameter::Strict) && !self.state.is_recreating_definition.get())
-    }
-
-    /// Checks that `name` is a valid name for a custom setting, which is one that the server does not define. Only
-    /// strict mode imposes rules.
+    /// Checks that `name` is a valid name for a custom setting, which is one that the server does not define.
     pub fn check_custom_setting_name(self, name: &str) -> PgResult<()> {
-        if !self.strict_mode_rejects(Leniency::CustomSettingNames) || !name.contains('.') {
+        if !name.contains('.') {
             return Ok(());
         }
         let detail = if !name.split('.').all(is_identifier) {
@@ -34,12 +21,10 @@ impl Transaction<'_> {
         Err(PgError::new(code::INVALID_NAME, invalid_name_message(name)).detail(detail))
     }
 
-    /// Records a use of PL/pgSQL. In strict mode, the first use reserves the prefix `plpgsql.`, so that it cannot be
-    /// used for custom settings.
+    /// Records a use of PL/pgSQL. The first use reserves the prefix `plpgsql.`, so that it cannot be used for
+    /// custom settings.
     pub fn record_plpgsql_use(self) {
-        if self.state.has_loaded_plpgsql.replace(true)
-            || !self.strict_mode_rejects(Leniency::CustomSettingNames)
-        {
+        if self.state.has_loaded_plpgsql.replace(true) {
             return;
         }
         let names: Vec<String> = self.settings.borrow().custom_names().map(String::from).collect();

@@ -1,5 +1,5 @@
--- start: -c redoubt.strict=on
--- Each leniency is refused. Without the setting, no statement here fails (tests/sql/leniencies.rs).
+-- Statements that PostgreSQL refuses, although they have a plausible meaning,
+-- beside similar ones that it accepts.
 CREATE TYPE mood AS ENUM ('calm');
 CREATE TABLE t (n int, c text COLLATE "C", p text COLLATE "POSIX", v varchar, x xid, b bit(2), m mood);
 INSERT INTO t VALUES (1, 'a', 'b', 'c', '5', '01', 'calm');
@@ -10,297 +10,145 @@ CREATE TABLE swapped (s text, k int NOT NULL CONSTRAINT positive CHECK (k > 0));
 ALTER TABLE parts ATTACH PARTITION swapped FOR VALUES IN (2);
 -- Settings.
 SET app."two words" = 1;
-psql:strict.sql:12: ERROR:  invalid configuration parameter name "app.two words"
-DETAIL:  Custom parameter names must be two or more simple identifiers separated by dots.
 SET app.fine$2 = 1;
 SET plpgsql.invented = 1;
 CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';
-psql:strict.sql:15: WARNING:  invalid configuration parameter name "plpgsql.invented", removing it
-DETAIL:  "plpgsql" is now a reserved prefix.
 SET plpgsql.invented = 2;
-psql:strict.sql:16: ERROR:  invalid configuration parameter name "plpgsql.invented"
-DETAIL:  "plpgsql" is a reserved prefix.
 BEGIN; SET client_min_messages = panic; ROLLBACK;
-psql:strict.sql:17: ERROR:  invalid value for parameter "client_min_messages": "panic"
-HINT:  Available values: debug5, debug4, debug3, debug2, debug1, log, notice, warning, error.
 BEGIN; SET default_text_search_config = klingon; ROLLBACK;
-psql:strict.sql:18: ERROR:  invalid value for parameter "default_text_search_config": "klingon"
 CREATE FUNCTION speaks() RETURNS int LANGUAGE sql SET default_text_search_config = klingon AS 'SELECT 1';
-psql:strict.sql:19: NOTICE:  text search configuration "klingon" does not exist
-psql:strict.sql:19: ERROR:  invalid value for parameter "default_text_search_config": "klingon"
 BEGIN; SELECT n FROM t; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; ROLLBACK;
- n 
----
- 1
-(1 row)
-
-psql:strict.sql:20: ERROR:  SET TRANSACTION ISOLATION LEVEL must be called before any query
 BEGIN; SELECT n FROM t; SET TRANSACTION DEFERRABLE; ROLLBACK;
- n 
----
- 1
-(1 row)
-
-psql:strict.sql:21: ERROR:  SET TRANSACTION [NOT] DEFERRABLE must be called before any query
 -- Queries.
 SELECT c < p FROM t;
-psql:strict.sql:23: ERROR:  could not determine which collation to use for string comparison
-HINT:  Use the COLLATE clause to set the collation explicitly.
 SELECT c COLLATE "C" || p COLLATE ucs_basic FROM t;
-psql:strict.sql:24: ERROR:  collation mismatch between explicit collations "C" and "ucs_basic"
-LINE 1: SELECT c COLLATE "C" || p COLLATE ucs_basic FROM t;
-                                  ^
 SELECT max(DISTINCT v ORDER BY v::text) FROM t;
-psql:strict.sql:25: ERROR:  in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list
-LINE 1: SELECT max(DISTINCT v ORDER BY v::text) FROM t;
-                                       ^
 SELECT max(DISTINCT v ORDER BY v), max(DISTINCT v::text ORDER BY v::text) FROM t;
- max | max 
------+-----
- c   | c
-(1 row)
-
 SELECT count(*) FROM t GROUP BY CUBE (x, b);
-psql:strict.sql:27: ERROR:  could not implement GROUP BY
-DETAIL:  Some of the datatypes only support hashing, while others only support sorting.
 SELECT count(DISTINCT n) FROM t GROUP BY ROLLUP (x);
-psql:strict.sql:28: ERROR:  could not implement GROUP BY
-DETAIL:  Some of the datatypes only support hashing, while others only support sorting.
 SELECT count(*) FROM t GROUP BY GROUPING SETS (x, b);
- count 
--------
-     1
-     1
-(2 rows)
-
 CREATE FUNCTION find(key text) RETURNS SETOF int LANGUAGE sql STABLE AS 'SELECT n FROM t WHERE CASE WHEN n < 0 THEN n = key::int END';
 SELECT * FROM find('abc');
-psql:strict.sql:31: ERROR:  invalid input syntax for type integer: "abc"
 CREATE MATERIALIZED VIEW kept AS SELECT 1 AS n;
 SELECT * FROM (TABLE kept) k FOR UPDATE;
-psql:strict.sql:33: ERROR:  cannot lock rows in materialized view "kept"
 SELECT n FROM kept JOIN t USING (n) FOR UPDATE OF t;
- n 
----
- 1
-(1 row)
-
 INSERT INTO parts VALUES (1) RETURNING xmax;
-psql:strict.sql:35: ERROR:  cannot retrieve a system column in this context
 INSERT INTO parts VALUES (1) RETURNING tableoid::regclass;
- tableoid 
-----------
- alike
-(1 row)
-
 INSERT INTO parts VALUES (2) RETURNING xmax;
- xmax 
-------
-    0
-(1 row)
-
 UPDATE parts SET k = 3 WHERE k = 1 RETURNING xmax;
- xmax 
-------
-    0
-(1 row)
-
 UPDATE parts SET k = 3 WHERE k = 2 RETURNING xmax;
-psql:strict.sql:39: ERROR:  cannot retrieve a system column in this context
 MERGE INTO t USING kept ON true WHEN MATCHED AND t.xmax = t.xmin THEN DO NOTHING;
-psql:strict.sql:40: ERROR:  cannot use system column "xmax" in MERGE WHEN condition
-LINE 1: MERGE INTO t USING kept ON true WHEN MATCHED AND t.xmax = t....
-                                                         ^
 BEGIN; ALTER TYPE mood ADD VALUE 'glad'; SELECT enum_first(m) FROM t; SELECT enum_range(m) FROM t; ROLLBACK;
- enum_first 
-------------
- calm
-(1 row)
-
-psql:strict.sql:41: ERROR:  unsafe use of new value "glad" of enum type mood
-HINT:  New enum values must be committed before they can be used.
 -- COPY FREEZE.
 COPY parts FROM '/dev/null' FREEZE;
-psql:strict.sql:43: ERROR:  cannot perform COPY FREEZE on a partitioned table
 COPY t FROM '/dev/null' FREEZE;
-psql:strict.sql:44: ERROR:  cannot perform COPY FREEZE because the table was not created or truncated in the current subtransaction
 BEGIN; TRUNCATE t; SAVEPOINT s; INSERT INTO t VALUES (2); COPY t FROM '/dev/null' FREEZE; ROLLBACK;
-psql:strict.sql:45: ERROR:  cannot perform COPY FREEZE because the table was not created or truncated in the current subtransaction
 BEGIN; TRUNCATE t; DECLARE c CURSOR FOR TABLE kept; COPY t FROM '/dev/null' FREEZE; ROLLBACK;
-psql:strict.sql:46: ERROR:  cannot perform COPY FREEZE because of prior transaction activity
 BEGIN; SAVEPOINT s; TRUNCATE t; RELEASE s; COPY t FROM '/dev/null' FREEZE; ROLLBACK;
 BEGIN; CREATE TEMP TABLE fresh (n int); COPY fresh FROM '/dev/null' FREEZE; ROLLBACK;
 -- Indexes and keys.
 CREATE DOMAIN amount AS int;
 CREATE INDEX ON t ((n::amount::text));
 CREATE INDEX ON t ((m::text));
-psql:strict.sql:52: ERROR:  functions in index expression must be marked IMMUTABLE
 CREATE INDEX ON t (n) WHERE ARRAY[n]::text <> '';
-psql:strict.sql:53: ERROR:  functions in index predicate must be marked IMMUTABLE
 CREATE TABLE by_label (m mood) PARTITION BY LIST ((m::text));
-psql:strict.sql:54: ERROR:  functions in partition key expression must be marked IMMUTABLE
 CREATE TABLE with_label (m mood, label text GENERATED ALWAYS AS (m::text) STORED);
-psql:strict.sql:55: ERROR:  generation expression is not immutable
 CREATE INDEX ON t ((ROW(n, n)));
-psql:strict.sql:56: ERROR:  column "row" has pseudo-type record
 CREATE TABLE words (w text) PARTITION BY LIST (w);
 CREATE UNIQUE INDEX ON words (w COLLATE "POSIX");
-psql:strict.sql:58: ERROR:  unique constraint on partitioned table must include all partitioning columns
-DETAIL:  UNIQUE constraint on table "words" lacks column "w" which is part of the partition key.
 CREATE UNIQUE INDEX words_key ON words (w);
 ALTER TABLE words ADD UNIQUE USING INDEX words_key;
-psql:strict.sql:60: ERROR:  ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables
 CREATE OPERATOR CLASS seeded FOR TYPE int USING hash AS FUNCTION 2 hashint4extended(int, bigint);
 DROP OPERATOR CLASS seeded USING hash;
 DO $$BEGIN CREATE OPERATOR CLASS seeded FOR TYPE int USING hash AS FUNCTION 2 hashint4extended(int, bigint);
 EXCEPTION WHEN unique_violation OR duplicate_object THEN RAISE 'the member is still there'; END$$;
-psql:strict.sql:64: ERROR:  the member is still there
-CONTEXT:  PL/pgSQL function inline_code_block line 2 at RAISE
 -- Partitions and children.
 CREATE TABLE placed (k int) PARTITION BY LIST (k) TABLESPACE pg_default;
-psql:strict.sql:66: ERROR:  cannot specify default tablespace for partitioned relations
 CREATE TABLE heaped (k int) PARTITION BY LIST (k) USING heap;
-psql:strict.sql:67: ERROR:  specifying a table access method is not supported on a partitioned table
 ALTER TABLE ONLY parts DROP CONSTRAINT positive;
-psql:strict.sql:68: ERROR:  cannot remove constraint from only the partitioned table when partitions exist
-HINT:  Do not specify the ONLY keyword.
 ALTER TABLE ONLY parts ALTER k DROP NOT NULL;
-psql:strict.sql:69: ERROR:  cannot remove constraint from only the partitioned table when partitions exist
-HINT:  Do not specify the ONLY keyword.
 CREATE TABLE words_rest PARTITION OF words DEFAULT;
 CREATE TABLE quotes (w text REFERENCES words_rest (w)) PARTITION BY LIST (w);
 BEGIN; ALTER TABLE quotes ATTACH PARTITION words DEFAULT; ROLLBACK;
-psql:strict.sql:72: ERROR:  cannot ALTER TABLE "words_rest" because it is being used by active queries in this session
 CREATE TABLE root ();
 CREATE TABLE watched (w text);
 CREATE TRIGGER late AFTER INSERT ON watched REFERENCING NEW TABLE added FOR EACH ROW EXECUTE FUNCTION pass();
 BEGIN; ALTER TABLE watched INHERIT root; ROLLBACK;
-psql:strict.sql:76: ERROR:  trigger "late" prevents table "watched" from becoming an inheritance child
-DETAIL:  ROW triggers with transition tables are not supported in inheritance hierarchies.
 ALTER TABLE quotes ATTACH PARTITION watched DEFAULT;
-psql:strict.sql:77: ERROR:  trigger "late" prevents table "watched" from becoming a partition
-DETAIL:  ROW triggers with transition tables are not supported on partitions.
 CREATE TABLE whole (n int, CHECK (whole IS NOT NULL));
 \set VERBOSITY terse
 CREATE SCHEMA elsewhere CREATE TABLE whole () INHERITS (public.whole);
-psql:strict.sql:80: ERROR:  cannot convert whole-row table reference
 \set VERBOSITY default
 CREATE TABLE mine (n int); CREATE TABLE theirs () INHERITS (mine); ALTER TABLE mine OWNER TO pg_monitor;
 BEGIN; SET ROLE pg_monitor; ALTER TABLE mine ALTER n SET DEFAULT 1; ROLLBACK;
-psql:strict.sql:83: ERROR:  must be owner of table theirs
 -- Generated columns and triggers.
 CREATE TABLE g (a int, b int GENERATED ALWAYS AS (a + 1) STORED);
 CREATE TABLE g_child () INHERITS (g);
 CREATE TABLE g_other (a int, b int GENERATED ALWAYS AS (a + 2) STORED);
 CREATE TABLE g_parts (LIKE g INCLUDING GENERATED) PARTITION BY LIST (a);
 CREATE TABLE g_part PARTITION OF g_parts (b GENERATED ALWAYS AS (a + 2) STORED) DEFAULT;
-psql:strict.sql:89: ERROR:  generated columns are not supported on partitions
 ALTER TABLE g_other INHERIT g;
-psql:strict.sql:90: ERROR:  column "b" in child table has a conflicting generation expression
 COPY g FROM '/dev/null' WHERE g IS NULL;
-psql:strict.sql:91: ERROR:  generated columns are not supported in COPY FROM WHERE conditions
-DETAIL:  Column "b" is a generated column.
 CREATE TRIGGER early BEFORE INSERT ON g FOR EACH ROW WHEN (new.b > 0) EXECUTE FUNCTION pass();
-psql:strict.sql:92: ERROR:  BEFORE trigger's WHEN condition cannot reference NEW generated columns
-LINE 1: ...IGGER early BEFORE INSERT ON g FOR EACH ROW WHEN (new.b > 0)...
-                                                             ^
-DETAIL:  Column "b" is a generated column.
 CREATE TRIGGER changed BEFORE INSERT OR UPDATE ON g FOR EACH ROW WHEN (old.a IS DISTINCT FROM new.a) EXECUTE FUNCTION pass();
-psql:strict.sql:93: ERROR:  INSERT trigger's WHEN condition cannot reference OLD values
-LINE 1: ...d BEFORE INSERT OR UPDATE ON g FOR EACH ROW WHEN (old.a IS D...
-                                                             ^
 ALTER TABLE g_child ALTER b DROP EXPRESSION;
-psql:strict.sql:94: ERROR:  cannot drop generation expression from inherited column
 ALTER TABLE ONLY g ALTER b DROP EXPRESSION;
-psql:strict.sql:95: ERROR:  ALTER TABLE / DROP EXPRESSION must be applied to child tables too
 -- Types.
 CREATE TABLE holder (held mine);
 ALTER TABLE mine ADD filled int DEFAULT 1;
-psql:strict.sql:98: ERROR:  cannot alter table "mine" because column "holder.held" uses its row type
 ALTER TABLE mine ADD empty int DEFAULT NULL;
 CREATE TYPE pair AS (a int, b int);
 CREATE TABLE paired (n int CHECK ((n, n)::pair::text > ''));
 ALTER TYPE pair ALTER ATTRIBUTE b TYPE bigint;
 INSERT INTO paired VALUES (1);
-psql:strict.sql:103: ERROR:  ROW() column has type integer instead of type bigint
 DELETE FROM paired;
 CREATE INDEX by_pair ON paired ((ROW(n, n)::pair));
 ALTER TYPE pair ALTER ATTRIBUTE a TYPE bigint;
-psql:strict.sql:106: ERROR:  cannot alter type "pair" because column "by_pair.row" uses it
 CREATE DOMAIN temper AS mood CHECK (VALUE = 'calm');
 CREATE DOMAIN good_temper AS temper CHECK (VALUE = 'calm');
-psql:strict.sql:108: ERROR:  operator does not exist: temper = unknown
-HINT:  No operator matches the given name and argument types. You might need to add explicit type casts.
 -- Temporary objects.
 CREATE SCHEMA passing CREATE TEMP SEQUENCE counter;
-psql:strict.sql:110: ERROR:  cannot create temporary relation in non-temporary schema
 CREATE STATISTICS pg_temp.joint ON n, c FROM t;
 DROP STATISTICS joint;
-psql:strict.sql:112: ERROR:  statistics object "joint" does not exist
 -- Routines.
 \set VERBOSITY terse
 DO 'DECLARE r record; BEGIN FOR r IN TABLE t LOOP CREATE INDEX ON t (n); END LOOP; END';
-psql:strict.sql:115: ERROR:  cannot CREATE INDEX "t" because it is being used by active queries in this session
 BEGIN; DO 'DECLARE n int; BEGIN FOR n IN SELECT 1 / (2 - g) FROM generate_series(1, 2) g LOOP EXIT; END LOOP; END'; ROLLBACK;
-psql:strict.sql:116: ERROR:  division by zero
 DO 'DECLARE r record; BEGIN FOR r IN WITH u AS (UPDATE t SET n = n) SELECT 1 LOOP COMMIT; END LOOP; END';
-psql:strict.sql:117: ERROR:  cannot perform transaction commands inside a cursor loop that is not read-only
 DO 'DECLARE c CURSOR FOR UPDATE t SET n = n RETURNING n; BEGIN FOR r IN c LOOP COMMIT; END LOOP; END';
-psql:strict.sql:118: ERROR:  cannot perform transaction commands inside a cursor loop that is not read-only
 DO 'DECLARE r pair; BEGIN RETURN; GET DIAGNOSTICS r = ROW_COUNT; END';
-psql:strict.sql:119: ERROR:  "r" is not a scalar variable at character 51
 DO 'DECLARE c CONSTANT refcursor := NULL; BEGIN OPEN c FOR TABLE t; END';
-psql:strict.sql:120: ERROR:  variable "c" is declared CONSTANT
 CREATE PROCEDURE opens() LANGUAGE plpgsql AS 'DECLARE c CURSOR FOR TABLE t; BEGIN OPEN c; END';
 BEGIN; CALL opens(); CALL opens(); ROLLBACK;
-psql:strict.sql:122: ERROR:  cursor "c" already in use
 CREATE FUNCTION takes(anyarray) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 1; END';
 ANALYZE kept;
 SELECT takes(most_common_vals) FROM pg_stats WHERE tablename = 'kept';
-psql:strict.sql:125: ERROR:  PL/pgSQL functions cannot accept type anyarray
 -- Maintenance.
 CREATE FUNCTION runs(command text) RETURNS int LANGUAGE plpgsql AS 'BEGIN EXECUTE command; RETURN 1; END';
 CREATE MATERIALIZED VIEW listens AS SELECT runs('LISTEN news');
-psql:strict.sql:128: ERROR:  cannot execute LISTEN within security-restricted operation
 CREATE FUNCTION samples(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN runs('ANALYZE kept'); END$$;
 CREATE INDEX ON t (samples(n));
 VACUUM FULL t;
-psql:strict.sql:131: ERROR:  ANALYZE cannot be executed from VACUUM or ANALYZE
 VACUUM (FULL, PROCESS_TOAST off) g;
-psql:strict.sql:132: ERROR:  PROCESS_TOAST required with VACUUM FULL
 SELECT (WITH w AS (SELECT 1) SELECT sum((SELECT n FROM w))) FROM generate_series(1, 2) n;
-psql:strict.sql:133: ERROR:  outer-level aggregate cannot use a nested CTE at character 37
 SELECT (SELECT sum((WITH w AS (SELECT 1) SELECT n FROM w))) FROM generate_series(1, 2) n;
- sum 
------
-   3
-(1 row)
-
 CREATE FUNCTION fails() RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RAISE 'asked'; END$$;
 CREATE TABLE bare (n int UNIQUE DEFERRABLE);
 CREATE INDEX ON bare (n) WHERE fails();
-psql:strict.sql:137: ERROR:  asked
 TRUNCATE bare;
 \set VERBOSITY sqlstate
 BEGIN; ALTER TABLE bare OWNER TO pg_monitor; SET ROLE pg_monitor; ALTER TABLE bare DISABLE TRIGGER ALL; ROLLBACK;
-psql:strict.sql:140: ERROR:  42501
 CREATE FUNCTION all_of(q text) RETURNS SETOF int LANGUAGE plpgsql AS 'BEGIN RETURN QUERY EXECUTE q; END';
 SELECT all_of('RESET work_mem; SELECT 1');
-psql:strict.sql:142: ERROR:  42601
 SELECT all_of('SELECT true; SELECT 1');
-psql:strict.sql:143: ERROR:  42804
 CREATE TABLE wide (n bigint, m numeric(5, 2));
 SELECT DISTINCT n FROM t LEFT JOIN wide USING (n) ORDER BY t.n;
-psql:strict.sql:145: ERROR:  42P10
 SELECT m FROM (SELECT n FROM t) s (m) JOIN wide USING (m) GROUP BY wide.m;
-psql:strict.sql:146: ERROR:  42803
 SET work_mem = '64kB'; SET temp_file_limit = 0;
 SELECT count(*) FROM all_of('SELECT generate_series(1, 20000)');
-psql:strict.sql:148: ERROR:  53400
 RESET ALL; CREATE EXTENSION cube;
 CREATE TABLE crate (extent cube);
 ALTER TABLE crate ALTER extent SET STORAGE MAIN;
-psql:strict.sql:151: ERROR:  0A000
 -- DDL under the pending events of a foreign key action.
 CREATE TABLE owner (id int PRIMARY KEY);
 CREATE TABLE pet (name text, owner int REFERENCES owner ON DELETE SET NULL);
@@ -310,10 +158,6 @@ CREATE FUNCTION runs_ddl() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN EXECUTE c
 CREATE TRIGGER passes AFTER UPDATE ON pet FOR EACH ROW EXECUTE FUNCTION pass();
 CREATE TRIGGER runs_ddl AFTER DELETE ON owner EXECUTE FUNCTION runs_ddl();
 BEGIN; SET LOCAL app.ddl = 'CREATE INDEX ON pet (owner)'; DELETE FROM owner; ROLLBACK;
-psql:strict.sql:160: ERROR:  55006
 BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet DISABLE TRIGGER passes'; DELETE FROM owner; ROLLBACK;
-psql:strict.sql:161: ERROR:  55006
 BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet ALTER owner SET DEFAULT 1, ADD CHECK (owner > 0)'; DELETE FROM owner; ROLLBACK;
-psql:strict.sql:162: ERROR:  55006
 BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet ADD IF NOT EXISTS owner int, DROP name'; DELETE FROM owner; ROLLBACK;
-psql:strict.sql:163: ERROR:  55006
