@@ -161,3 +161,13 @@ BEGIN; SET LOCAL app.ddl = 'CREATE INDEX ON pet (owner)'; DELETE FROM owner; ROL
 BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet DISABLE TRIGGER passes'; DELETE FROM owner; ROLLBACK;
 BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet ALTER owner SET DEFAULT 1, ADD CHECK (owner > 0)'; DELETE FROM owner; ROLLBACK;
 BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet ADD IF NOT EXISTS owner int, DROP name'; DELETE FROM owner; ROLLBACK;
+-- A definition may contain what fails only when it is planned or run.
+CREATE VIEW locking AS SELECT * FROM kept FOR SHARE;
+CREATE VIEW unsortable AS SELECT count(DISTINCT n) FROM t GROUP BY ROLLUP (x);
+CREATE FUNCTION locks() RETURNS int LANGUAGE sql AS 'SELECT n FROM kept FOR SHARE';
+SELECT locks();
+-- A function that is not immutable does not hide a cast.
+CREATE FUNCTION label_of(mood) RETURNS text STABLE RETURN $1::text;
+CREATE INDEX ON t (label_of(m));
+CREATE FUNCTION digits_of(int) RETURNS text STABLE RETURN $1::text;
+CREATE INDEX ON t (digits_of(n));

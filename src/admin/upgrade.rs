@@ -1,6 +1,7 @@
 //! `redoubt ctl upgrade`: a rolling upgrade, which restarts the members of a running cluster one at a time from the
 //! currently installed binary.
 
+pub(crate) mod definitions;
 pub(crate) mod nodes;
 
 use crate::cluster::progress_wait::{

@@ -4,7 +4,7 @@ use crate::admin::{check, copies};
 use crate::cli::{escaping, output, repair};
 use crate::error::{Error, Result};
 use clap::Args;
-use redoubt_session::check::{CheckedObjectCounts, Finding, Report, Request};
+use redoubt_session::check::{CheckedObjectCounts, DEFINITION_KIND, Finding, Report, Request};
 use std::path::{Path, PathBuf};
 
 /// The `kind` of the single finding that represents all pages whose copies differ.
@@ -42,7 +42,7 @@ pub(super) fn run(
     }
     let is_whole = database.is_none();
     let mut report = check::run(&directory, Request { database, tables, lock_timeout_s: lock_timeout })?;
-    for finding in &mut report.damaged {
+    for finding in report.damaged.iter_mut().chain(&mut report.unrestorable) {
         finding.repair = finding.repair.as_deref().map(escaping::escape_sql);
     }
     // A failure to compare copies does not fail the check, which has always passed while a node was down.
@@ -89,29 +89,59 @@ fn differing_copies_finding(differing_pages: &[u64]) -> Option<Finding> {
     Some(Finding { kind: DIFFERING_COPIES_KIND.into(), problem, ..Finding::default() })
 }
 
-fn report_text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> String {
-    let mut text = String::new();
-    for (verdict, findings) in
-        [("skipped", skipped), ("unused", unused), ("NOT CHECKED", unchecked), ("DAMAGED", damaged)]
-    {
-        for finding in findings {
-            text += &escaping::escape_single_line(&format!(
-                "{verdict}: {}: {}",
-                describe_object(finding),
-                finding.problem
+/// Prints the definitions that a dump made after an upgrade would not restore. They keep working, so neither they nor a
+/// failure to list them hold up the upgrade.
+pub(super) fn print_unrestorable_before_upgrade(directory: &Path) -> Result<()> {
+    let mut findings = match crate::admin::upgrade::definitions::list_unrestorable(directory) {
+        Ok(Some(findings)) if findings.is_empty() => return Ok(()),
+        Ok(Some(findings)) => findings,
+        Ok(None) => return Ok(()),
+        Err(error) => {
+            return output::print_line(format!(
+                "could not check the definitions ({error}); run ctl check afterwards"
             ));
-            text += &match &finding.repair {
-                Some(repair) => format!("\n{repair}\n\n"),
-                None if finding.kind == DIFFERING_COPIES_KIND => {
-                    "\nRepair them first, and check again.\n\n".into()
-                }
-                None if verdict == "DAMAGED" => {
-                    "\nThis cannot be repaired with SQL. Restore a backup.\n\n".into()
-                }
-                None => "\n".into(),
-            };
         }
+    };
+    for finding in &mut findings {
+        finding.repair = finding.repair.as_deref().map(escaping::escape_sql);
     }
+    output::print_line(
+        findings_text("unrestorable", &findings)
+            + "These definitions keep working. Run their repairs after the upgrade.",
+    )
+}
+
+fn findings_text(verdict: &str, findings: &[Finding]) -> String {
+    let mut text = String::new();
+    for finding in findings {
+        text += &escaping::escape_single_line(&format!(
+            "{verdict}: {}: {}",
+            describe_object(finding),
+            finding.problem
+        ));
+        text += &match &finding.repair {
+            Some(repair) => format!("\n{repair}\n\n"),
+            None if finding.kind == DIFFERING_COPIES_KIND => {
+                "\nRepair them first, and check again.\n\n".into()
+            }
+            None if verdict == "DAMAGED" => {
+                "\nThis cannot be repaired with SQL. Restore a backup.\n\n".into()
+            }
+            None => "\n".into(),
+        };
+    }
+    text
+}
+
+fn report_text(Report { checked, damaged, unchecked, skipped, unused, unrestorable }: &Report) -> String {
+    let text = [
+        findings_text("skipped", skipped),
+        findings_text("unused", unused),
+        findings_text("unrestorable", unrestorable),
+        findings_text("NOT CHECKED", unchecked),
+        findings_text("DAMAGED", damaged),
+    ]
+    .concat();
     let verdict = match (damaged.len(), unchecked.len()) {
         (0, 0) => "no damage".into(),
         (damaged, unchecked) => format!("{damaged} damaged, {unchecked} not checked"),
@@ -123,6 +153,7 @@ fn report_text(Report { checked, damaged, unchecked, skipped, unused }: &Report)
 fn describe_object(Finding { database, table, kind, name, .. }: &Finding) -> String {
     match (table, name) {
         (None, _) if kind == DIFFERING_COPIES_KIND => "the storage nodes' copies".into(),
+        (None, Some(object)) if kind == DEFINITION_KIND => format!("{object} in database {database}"),
         (None, _) => format!("database {database}"),
         (Some(table), None) if kind == "table" => format!("table {table} in database {database}"),
         (Some(table), None) => format!("{kind} of {table} in database {database}"),

@@ -130,7 +130,8 @@ pub(super) fn run(command: Command) -> Result<()> {
             let changed = crate::datadir::access_rules::lines_with_changed_meaning(&directory);
             changed.iter().try_for_each(|line| output::print_line(format!("warning: {line}")))?;
             let upgrade::UpgradeReport { version, unresponsive_instances } =
-                upgrade::run(&directory, &super::switchover::print_upgrade_event)?;
+                check::print_unrestorable_before_upgrade(&directory)
+                    .and_then(|()| upgrade::run(&directory, &super::switchover::print_upgrade_event))?;
             for id in &unresponsive_instances {
                 output::print_line(format!("instance-{id} does not answer, and is not upgraded"))?;
             }

@@ -1,5 +1,5 @@
 //! Short-lived authentication tokens: `redoubt2.ISSUED.EXPIRY.SIGNATURE`, where the signature is an HMAC of the other
-//! fields and the role. Earlier releases issued `redoubt1.EXPIRY.SIGNATURE`.
+//! fields and the role.
 
 use redoubt_session::scram::hmac;
 use std::time::SystemTime;
@@ -7,7 +7,6 @@ use std::time::SystemTime;
 /// How far ahead of this server's clock the clock of a token's issuer may be. With more skew, the token would stay
 /// valid for too long beyond its lifetime.
 const MAX_CLOCK_SKEW_S: u64 = 300;
-const MAX_LIFETIME_S: u64 = 86_400;
 
 /// Issues an authentication token for a role. The token is valid for `lifetime_s` seconds from now.
 pub fn issue_token(secret: &str, role: &str, lifetime_s: u64) -> String {
@@ -45,9 +44,6 @@ pub fn new_secret() -> String {
 fn parse_issue_and_expiry_s(head: &str) -> Option<(u64, u64)> {
     match Vec::from_iter(head.splitn(3, '.'))[..] {
         ["redoubt2", issued, expiry] => issued.parse().ok().zip(expiry.parse().ok()),
-        ["redoubt1", expiry] => {
-            expiry.parse().ok().map(|at_s: u64| (at_s.saturating_sub(MAX_LIFETIME_S), at_s))
-        }
         _ => None,
     }
 }

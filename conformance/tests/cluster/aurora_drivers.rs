@@ -37,12 +37,4 @@ fn every_instance_reports_the_topology_to_any_role_before_and_after_a_failover()
     cluster.run("ctl failover");
     cluster.wait_for_readers();
     check("instance-1|f|t|t\ninstance-2|t|t|t", ["", "instance-2"]);
-    // SQL that was written for the ten columns of earlier releases must still work.
-    cluster.connect_writer().run(
-        "SET rds.extensions = ''; CREATE TABLE seen (a text, b text, c int8, d real, e timestamptz, f xid, g timestamptz, h int, i int, j int);
-         INSERT INTO seen SELECT * FROM aurora_replica_status(); INSERT INTO seen SELECT (aurora_replica_status()).*;
-         INSERT INTO seen SELECT * FROM aurora_replica_status() r JOIN (SELECT) s ON r.cpu >= 0;
-         SELECT k << 1 FROM aurora_replica_status() WITH ORDINALITY r (a, b, c, d, e, f, g, h, i, j, k);
-         CREATE FUNCTION status() RETURNS SETOF seen LANGUAGE sql AS 'SELECT r.* FROM aurora_replica_status() r'; SELECT status()",
-    );
 }

@@ -195,25 +195,6 @@ fn the_repair_statement_deletes_only_rows_reported_as_damaged() {
 }
 
 #[test]
-fn indexes_that_queries_cannot_use_are_listed() {
-    let server = start(&[]);
-    server.psql(
-        "CREATE TYPE mood AS ENUM ('calm'); CREATE TABLE t AS SELECT 'calm'::mood AS m, 1 AS n; CREATE INDEX by_text ON t ((m::text));
-         CREATE INDEX by_number ON t ((n::text)); CREATE INDEX if_text ON t (n) WHERE m::text = 'calm'",
-    );
-    let (found, why) = (
-        run_check(&server, &["-t", "t"], 0),
-        "queries do not use it, since it casts a value whose text form can change",
-    );
-    assert_eq!(
-        summarize_findings(&found["unused"]),
-        ["by_text", "if_text"].map(|name| format!("{name}: {why}"))
-    );
-    assert_eq!(found["checked"]["indexes"], 3);
-    assert_contains(&run_ctl(&server, "check -d postgres -t t"), "unused: index by_text of public.t");
-}
-
-#[test]
 fn check_finds_stale_index_values_and_not_null_violations() {
     let server = start_version("18");
     define_immutable_function(&server, "1");

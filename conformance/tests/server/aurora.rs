@@ -94,18 +94,10 @@ fn monitoring_functions_return_values_or_null_and_user_functions_take_precedence
 }
 
 #[rustfmt::skip]
-const RELEASED_COLUMN_CASES: &[(&str, &str)] = &[
-    ("CREATE TABLE seen AS SELECT *, cpu FROM aurora_replica_status()", ""),
-    ("SELECT (r::text::seen).server_id FROM aurora_replica_status() r", "instance-1"),
-    ("SELECT count(*) FROM (SELECT json_object_keys(to_json(aurora_replica_status()))) keys", "11"),
-    ("SELECT l FROM (aurora_replica_status() CROSS JOIN abs(7)) x (a, b, c, d, e, f, g, h, i, j, k, l)", "7"),
-    ("SELECT pending_read_ios FROM aurora_replica_status(), abs(7) pending_read_ios", "7"),
-    ("SELECT count(*) FROM aurora_replica_status() NATURAL JOIN abs(7) highest_lsn_rcvd", "1"),
-    ("CREATE FUNCTION own(current_read_lsn int8) RETURNS int8 RETURN (SELECT current_read_lsn FROM aurora_replica_status()); SELECT own(7)", "7"),
-];
-
-#[rustfmt::skip]
-const HIDDEN_COLUMN_CASES: &[(&str, &str)] = &[
+const REPLICA_STATUS_CASES: &[(&str, &str)] = &[
+    ("CREATE TABLE seen AS SELECT * FROM aurora_replica_status()", ""),
+    ("SELECT count(*), min(key) FILTER (WHERE n = 4), min(key) FILTER (WHERE n = 22)
+      FROM seen, json_each(to_json(seen)) WITH ORDINALITY e (key, value, n)", "22|highest_lsn_rcvd|cpu"),
     ("CREATE VIEW lags AS SELECT durable_lsn, r.current_read_lsn, highest_lsn_rcvd, max(cur_replay_latency_in_usec)
       FROM abs(7) LEFT JOIN aurora_replica_status() r ON true GROUP BY 1, current_read_lsn, highest_lsn_rcvd", ""),
     ("DO $$ BEGIN EXECUTE 'CREATE VIEW dumped AS ' || pg_get_viewdef('lags'); END $$", ""),
@@ -114,13 +106,12 @@ const HIDDEN_COLUMN_CASES: &[(&str, &str)] = &[
       log_stream_speed_in_kib_per_second, log_buffer_sequence_number, oldest_read_view_trx_id, oldest_read_view_lsn)
       FROM aurora_replica_status()", "11"),
     ("SELECT (SELECT current_read_lsn) = durable_lsn FROM aurora_replica_status()", "t"),
-    ("SELECT current_read_lsn FROM aurora_replica_status() a, aurora_replica_status() b", "42703"),
-    ("SELECT seen.current_read_lsn FROM aurora_replica_status(), seen", "42703"),
+    ("SELECT current_read_lsn FROM aurora_replica_status() a, aurora_replica_status() b", "42702"),
 ];
 
 #[test]
-fn the_replica_status_keeps_the_row_type_of_release_0_4_0() {
-    check_statements(&start(15, &[]), "postgres", &[RELEASED_COLUMN_CASES, HIDDEN_COLUMN_CASES].concat());
+fn the_replica_status_has_the_columns_of_aurora() {
+    check_statements(&start(15, &[]), "postgres", REPLICA_STATUS_CASES);
 }
 
 #[test]

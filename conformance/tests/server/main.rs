@@ -44,6 +44,7 @@ mod tls;
 mod upgrade;
 mod upgrade_collations;
 mod upgrade_copies;
+mod upgrade_definitions;
 mod upgrade_keys;
 mod upgrade_slots;
 mod wiped_node;

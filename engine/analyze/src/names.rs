@@ -2,6 +2,5 @@
 
 pub(crate) mod attribute_kind;
 pub(crate) mod relation;
-pub(crate) mod replica_status;
 pub(crate) mod scope;
 pub(crate) mod suggest;

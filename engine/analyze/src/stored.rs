@@ -6,6 +6,7 @@
 
 mod codec;
 mod envelope;
+mod format_7;
 mod nodes;
 mod range_table;
 mod refresh;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 
 pub(crate) use codec::{TreeKind, serialize_tree};
 pub use envelope::wrap_in_envelope;
+pub use format_7::migrate_trees;
 
 /// Serializes an expression. [`redoubt_sql::parse_expression`] and the analyzer read it back.
 ///

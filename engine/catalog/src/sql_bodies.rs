@@ -77,6 +77,14 @@ pub(crate) static FUNCTION_BODIES: &[(Oid, &str)] = &[
     (5023, SWAPPED_OPERANDS_ADDITION_SQL),
     (6183, TS_DEBUG_SQL),
     (6184, "SELECT * FROM ts_debug(get_current_ts_config(), $1)"),
+    // `aurora_replica_status`.
+    (
+        8902,
+        "SELECT r.server_id, r.session_id, r.durable_lsn, pg_catalog.redoubt_received_lsn(r.server_id), r.durable_lsn, \
+         NULL::int8, NULL::int8, NULL::bool, NULL::int4, NULL::timestamptz, r.last_update_timestamp, r.feedback_xmin, \
+         NULL::int4, r.replica_lag_in_msec, NULL::float8, NULL::int8, NULL::int8, NULL::int8, NULL::int8, NULL::int8, \
+         NULL::int8, r.cpu FROM pg_catalog.redoubt_instance_status() r",
+    ),
     // Aurora compatibility functions, starting with `aurora_version`. Values that are not measured are NULL
     // (`docs/sql.md`).
     (8960, "SELECT split_part(current_setting('server_version'), ' ', 1) || '.0'"),
@@ -157,7 +165,7 @@ const AURORA_BUILTINS_SQL: &str = "SELECT p.proname::text, pg_get_function_resul
      CASE p.provolatile WHEN 'i' THEN 'immutable' WHEN 's' THEN 'stable' ELSE 'volatile' END, \
      CASE p.proparallel WHEN 's' THEN 'safe' WHEN 'r' THEN 'restricted' ELSE 'unsafe' END, 'invoker', own.purpose \
      FROM pg_catalog.pg_proc p JOIN (VALUES \
-         (8900, 'Name of this instance'), (8901, 'Role and lag of each instance'), (8960, 'Version of PostgreSQL'), \
+         (8900, 'Name of this instance'), (8902, 'Role and lag of each instance'), (8960, 'Version of PostgreSQL'), \
          (8961, 'Position and lag of each instance'), (8962, 'Position of the cluster'), \
          (8963, 'Sessions'), (8964, 'Statistics of each database'), (8965, 'Statements of a database by kind; not measured'), \
          (8966, 'Time spent in commits; not measured'), (8967, 'Logical replication slots'), \

@@ -45,6 +45,10 @@ const COMPARED_CATALOGS: &[(&str, &[&str])] = &[
     ("pg_ts_config_map", &[]),
 ];
 
+/// `redoubt_instance_status`, which was `aurora_replica_status` up to release 0.6.0. Views refer to it by OID, so they
+/// keep their columns when it is renamed.
+const INSTANCE_STATUS_FUNCTION: Oid = 8901;
+
 /// The catalogs that hold metadata about other objects. Their initial rows are added only for the objects that the
 /// upgrade adds. Each entry also names the columns that give the object's class and OID.
 const OBJECT_METADATA_CATALOGS: &[(&str, [&str; 2])] =
@@ -119,7 +123,12 @@ impl DatabaseUpgrade<'_> {
         let key = catalog.oid_index().or_else(|| catalog.indexes.iter().rfind(|index| index.unique));
         if let Some((id, old)) = self.find_existing_row(key.expect("a compared catalog has a key"), fact)? {
             let (mut new, mut differs) = (old.clone(), false);
-            for at in followed.iter().map(|name| catalog.column_position(name)) {
+            let is_renamed = catalog.oid == class::PROC && fact[0].as_oid()? == INSTANCE_STATUS_FUNCTION;
+            for at in followed
+                .iter()
+                .chain(is_renamed.then_some(&"proname"))
+                .map(|name| catalog.column_position(name))
+            {
                 differs |= !compare::eq(catalog.desc.attrs[at].type_oid, &old[at], &fact[at]);
                 new[at] = fact[at].clone();
             }

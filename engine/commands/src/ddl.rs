@@ -51,6 +51,7 @@ pub use objects::named_object::execute_object_statement;
 pub use objects::object_address::object_address;
 pub use objects::rename::rename;
 pub use partitions::concurrent_detach::detach_concurrently;
+pub use partitions::partition_key::replace_mutable_key_expression;
 pub use roles::default_privileges::alter_default_privileges;
 pub use roles::grant::grant;
 pub use roles::membership::{alter_group, grant_role};

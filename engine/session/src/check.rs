@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use redoubt_buffer::PageId;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_commands::check::{self as work, TableToCheck};
+use redoubt_commands::ddl::upgrades::unrestorable;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_statement::temporary::SCHEMA_OWNER;
@@ -16,6 +17,9 @@ use redoubt_txn::Interrupt;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The `kind` of the findings in [`Report::unrestorable`].
+pub const DEFINITION_KIND: &str = "definition";
 
 /// Settings of the check's sessions. They override those of the server, the database and the role.
 const CHECK_SESSION_SETTINGS: [(&str, &str); 5] = [
@@ -52,6 +56,10 @@ pub struct Report {
     /// Indexes that queries do not use.
     #[serde(default)]
     pub unused: Vec<Finding>,
+    /// Definitions that work, but that a dump would not restore, in the order in which they should be repaired. `name`
+    /// describes the object.
+    #[serde(default)]
+    pub unrestorable: Vec<Finding>,
 }
 
 /// The number of checked objects of each kind. See [`Report::checked`].
@@ -153,13 +161,29 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &CheckHandle) ->
             tables.iter().try_for_each(|table| {
                 done_pages += table.estimated_pages;
                 run.check_table(database.oid, (table, &tables), done_pages - table.estimated_pages)
-            })
+            })?;
+            if request.tables.is_empty() { run.check_definitions(database.oid) } else { Ok(()) }
         });
         stop = stop.or(checked.err().and_then(|error| run.abandon_database(&database, error)));
     }
     // List indexes first: repairing a foreign key may cascade, and cascades use indexes.
     run.report.damaged.sort_by_key(|finding| finding.kind != "index");
     Ok(run.report)
+}
+
+/// Lists only the definitions that a dump would not restore, which needs nothing but the catalogs. The calling thread
+/// needs a stack as large as a session's.
+///
+/// # Errors
+/// Fails if the catalogs cannot be read.
+pub fn list_unrestorable(instance: &Arc<Instance>) -> PgResult<Vec<Finding>> {
+    let request = Request { database: None, tables: Vec::new(), lock_timeout_s: 0 };
+    let mut run =
+        CheckRun { instance, request: &request, handle: &CheckHandle::default(), report: Report::default() };
+    let mut databases = login::read_shared_catalogs(instance, |catalog| catalog.scan::<PgDatabase>())?;
+    databases.sort_by_key(|row| (!row.datallowconn, row.oid));
+    databases.iter().try_for_each(|database| run.check_definitions(database.oid))?;
+    Ok(run.report.unrestorable)
 }
 
 /// Describes the object that each of the sorted `pages` belongs to. The calling thread needs a stack as large as a
@@ -210,6 +234,21 @@ impl CheckRun<'_> {
             self.handle.cancel();
         }
         Ok(session)
+    }
+
+    fn check_definitions(&mut self, database: Oid) -> PgResult<()> {
+        let mut session = self.connect(database)?;
+        for found in in_rolled_back_transaction(&mut session, "definitions", unrestorable::list)? {
+            self.report.unrestorable.push(Finding {
+                database: session.info.database_name.to_string(),
+                table: None,
+                kind: DEFINITION_KIND.into(),
+                name: Some(found.object),
+                problem: found.problem,
+                repair: found.repair,
+            });
+        }
+        Ok(())
     }
 
     /// Records that a database was not checked completely. Returns the error if it must abort the whole check.

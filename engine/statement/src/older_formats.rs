@@ -28,6 +28,8 @@ pub enum Migration {
     /// Migrates hash indexes on `jsonb`. Volume formats up to 4 hashed an empty array or object differently from
     /// PostgreSQL.
     JsonbHashes = 2,
+    /// Migrates definitions and stored settings that PostgreSQL rejects. Volume formats up to 7 could hold them.
+    RejectedDefinitions = 6,
     /// Migrates index keys of type `oidvector`. In volume formats up to 4, such a key included the vector's lower
     /// bound.
     OidvectorKeys = 3,
@@ -81,6 +83,7 @@ impl Migration {
                 None => type_contains(scope, table.desc.attrs[column.attnum as usize - 1].type_oid, part),
             };
             let is_changed = match self {
+                Self::RejectedDefinitions => false,
                 Self::AnalyzeStoredDefinitions => {
                     collation::nests_bpchar_or_oidvector_domain(&scope.env(), column.type_oid)?
                         && type_contains(scope, column.type_oid, types::BPCHAR)?

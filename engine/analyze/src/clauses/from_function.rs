@@ -4,7 +4,6 @@
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::clauses::sort_group::contains_node;
 use crate::clauses::target::default_column_name;
-use crate::names::replica_status::is_column_in_star_expansion;
 use crate::names::scope::NamespaceItem;
 use crate::query::{ColumnType, Expr, RangeFunction, RteKind};
 use crate::visit;
@@ -73,16 +72,9 @@ impl Analyzer<'_> {
             let definitions = if definitions.is_empty() { &raw.columns[..] } else { definitions };
             let alias = raw.alias.as_ref().filter(|_| single);
             let column = alias.map_or(&name, |alias| &alias.name.name);
-            let mut yielded = self.function_columns(&value, &name, column, definitions, call.location())?;
+            let yielded = self.function_columns(&value, &name, column, definitions, call.location())?;
             if single && !raw.ordinality {
                 row_type = yielded.row_type;
-            } else {
-                // Aliases name the following columns by position, so those positions must not shift.
-                let count = (0..yielded.names.len())
-                    .take_while(|index| is_column_in_star_expansion(&value, *index))
-                    .count();
-                yielded.names.truncate(count);
-                yielded.column_types.truncate(count);
             }
             first_name.get_or_insert(name);
             functions.push(RangeFunction {
@@ -105,29 +97,6 @@ impl Analyzer<'_> {
         item.row_type = row_type;
         self.current_level().rtable[item.rt_index].lateral = lateral;
         Ok(item)
-    }
-
-    /// Returns the columns that `*` expands to for a FROM item, omitting the hidden columns of
-    /// `aurora_replica_status()`.
-    pub(crate) fn expand_star_columns(
-        &mut self,
-        up: usize,
-        item: usize,
-        position: usize,
-    ) -> Vec<(Arc<str>, Expr)> {
-        let mut columns = self.expand_item(up, item, position);
-        columns.retain(|(_, value)| {
-            let Expr::Var(var) = value else { return true };
-            let kind = self.enclosing_level(var.levels_up).rtable.get(var.rt).map(|entry| &entry.kind);
-            let Some(RteKind::Function { functions, .. }) = kind else {
-                return true;
-            };
-            let mut all =
-                functions.iter().flat_map(|f| (0..f.columns.len()).map(move |index| (&f.call, index)));
-            all.nth((var.attno as usize).wrapping_sub(1))
-                .is_none_or(|(call, index)| is_column_in_star_expansion(call, index))
-        });
-        columns
     }
 
     /// Determines a function's result columns from its result type (`get_expr_result_type`).

@@ -3,7 +3,6 @@
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::clauses::returning::ReturningRelation;
-use crate::names::replica_status::is_column_in_star_expansion;
 use crate::query::{Expr, Position, RteKind, SubLinkKind, TargetEntry};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -73,7 +72,7 @@ impl Analyzer<'_> {
     /// The columns of `*`, `t.*` or `s.t.*` (`ExpandColumnRefStar`).
     pub(crate) fn expand_star(&mut self, column: &ast::ColumnRef) -> PgResult<Vec<(Arc<str>, Expr)>> {
         match self.resolve_star_qualifiers(column) {
-            Ok(Some((up, item))) => return Ok(self.expand_star_columns(up, item, column.pos)),
+            Ok(Some((up, item))) => return Ok(self.expand_item(up, item, column.pos)),
             Ok(None) => {}
             Err(error) => match self.resolve_variable_star(column)? {
                 Some(value) => return self.expand_composite_value(value),
@@ -86,7 +85,7 @@ impl Analyzer<'_> {
             let message = "SELECT * with no tables specified is not valid";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(column.pos)));
         }
-        Ok(visible.into_iter().flat_map(|item| self.expand_star_columns(0, item, column.pos)).collect())
+        Ok(visible.into_iter().flat_map(|item| self.expand_item(0, item, column.pos)).collect())
     }
 
     /// Expands `t.*` into the fields of a row constructor.
@@ -115,7 +114,7 @@ impl Analyzer<'_> {
             let scope = &self.enclosing_level(var.levels_up).scope;
             let (up, rt) = (var.levels_up, var.rt);
             if let Some(item) = scope.items.iter().position(|item| item.rt_index == rt) {
-                return Ok(self.expand_star_columns(up, item, arg.location()));
+                return Ok(self.expand_item(up, item, arg.location()));
             }
         }
         self.expand_composite_value(value)
@@ -132,11 +131,9 @@ impl Analyzer<'_> {
             if let Expr::Row { fields: values, .. } = value {
                 return Ok(fields.into_iter().map(|(name, _)| name).zip(values).collect());
             }
-            let named = fields
+            return Ok(fields
                 .into_iter()
                 .enumerate()
-                .filter(|(index, _)| is_column_in_star_expansion(&value, *index));
-            return Ok(named
                 .map(|(index, (name, ty))| {
                     let arg = Box::new(value.clone());
                     (name.clone(), Expr::FieldSelect { name, arg, field: index as i16 + 1, ty })

@@ -151,15 +151,9 @@ impl Analyzer<'_> {
 
     /// Resolves a column reference to an expression (`transformColumnRef`). `name.*` resolves to the whole row.
     pub(crate) fn resolve_column(&mut self, column: &ast::ColumnRef) -> PgResult<Expr> {
-        let value = match self.params.names() {
+        match self.params.names() {
             None => self.resolve_table_column(column),
             Some(names) => self.resolve_column_or_variable(column, &names),
-        };
-        match value {
-            Err(error) if error.code() == code::UNDEFINED_COLUMN => {
-                self.resolve_hidden_status_column(column)?.ok_or(error)
-            }
-            other => other,
         }
     }
 

@@ -14,6 +14,8 @@ use redoubt_functions::collation::{C_OID, DEFAULT_OID, INDETERMINATE_COLLATION_O
 
 const POSIX_COLLATION: Oid = 951;
 const UCS_BASIC_COLLATION: Oid = 12340;
+/// The built-in collations that sort by code point.
+pub(crate) const CODE_POINT_COLLATIONS: [Oid; 3] = [C_OID, POSIX_COLLATION, UCS_BASIC_COLLATION];
 
 impl ColumnType {
     /// Returns this type with the given collation. It is unchanged if the type is not collatable or `collation` is 0.
@@ -97,7 +99,7 @@ impl Analyzer<'_> {
     /// sort by code point.
     fn are_collations_compatible(&self, a: Oid, b: Oid) -> bool {
         a == b
-            || [a, b].iter().all(|oid| [C_OID, POSIX_COLLATION, UCS_BASIC_COLLATION].contains(oid))
+            || [a, b].iter().all(|oid| CODE_POINT_COLLATIONS.contains(oid))
                 && self.env.is_recreating_definition()
     }
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_partition_root": partition_root;
     "satisfies_hash_partition": satisfies_hash_partition;
+    "redoubt_set_partition_expression": set_partition_expression;
 };
 
 pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
@@ -161,4 +162,15 @@ fn satisfies_hash_partition(env: &Env<'_>, context: &Context<'_>, args: &[Datum]
         all = combine_hashes(all, code.as_int8()? as u64);
     }
     Ok(Datum::Bool(all % modulus as u64 == remainder as u64))
+}
+
+fn set_partition_expression(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Datum::Int4(number) = args[1] else { return Err(PgError::internal("a position is no integer")) };
+    redoubt_commands::ddl::replace_mutable_key_expression(
+        env.tx,
+        args[0].as_oid()?,
+        number,
+        args[2].as_str()?,
+    )
+    .map(|()| Datum::Void)
 }

@@ -33,9 +33,20 @@ impl Instance {
     /// # Errors
     /// Fails if a page cannot be read or written.
     pub fn migrate(self: &Arc<Self>) -> PgResult<()> {
-        let mut pending =
-            Migration::ALL.into_iter().filter(|migration| migration.is_pending(&self.shared.engine));
+        let mut pending = Migration::ALL
+            .into_iter()
+            .chain([Migration::RejectedDefinitions])
+            .filter(|migration| migration.is_pending(&self.shared.engine));
         pending.try_for_each(|migration| self.migrate_databases(migration))
+    }
+
+    /// Migrates the definitions in a copy of the catalogs, which lacks the tables' rows and the record of completed
+    /// migrations.
+    ///
+    /// # Errors
+    /// Fails if a page cannot be read or written.
+    pub fn migrate_catalog_copy(self: &Arc<Self>) -> PgResult<()> {
+        self.migrate_databases(Migration::RejectedDefinitions)
     }
 
     fn migrate_databases(self: &Arc<Self>, migration: Migration) -> PgResult<()> {

@@ -16,7 +16,7 @@ impl Parameter {
     }
 
     /// Whether the parameter belongs to `pg_hint_plan`.
-    pub(crate) fn is_hint_plan_parameter(self) -> bool {
+    pub fn is_hint_plan_parameter(self) -> bool {
         self.definition().name.starts_with("pg_hint_plan.")
     }
 

@@ -6,14 +6,16 @@ use redoubt_analyze::query::Expr;
 use redoubt_analyze::{ParseExprKind, References, analyze_expression, expr_references, without_position};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::{PgOpclass, PgPartitionedTable};
-use redoubt_catalog::{BTREE, HASH, Relation, join_expressions, split_expressions};
+use redoubt_catalog::{BTREE, HASH, Relation, index_oids, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_plan::metadata::column_type;
 use redoubt_plan::partition::PartitionStrategy;
 use redoubt_sql::tree::{self as ast, IndexElement, PartitionSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{expression_table_info, expression_to_stored, with_analyze_context};
+use redoubt_statement::stored_text::{
+    expression_table_info, expression_to_stored, read_expression, with_analyze_context,
+};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -94,6 +96,62 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
     }
     ddl.record_dependencies(ObjectAddress::relation(table), &objects, DependencyKind::Normal)?;
     crate::ddl::upgrades::older_formats::apply_legacy_jsonb_hash_if_restoring(tx, table)
+}
+
+/// Implements `redoubt_set_partition_expression`, which replaces an expression of a partition key that is not immutable.
+/// Releases up to 0.6.0 accepted such keys. `number` counts the key's expressions from 1. No row is moved or checked.
+///
+/// # Errors
+/// `42501` unless the user is a superuser. `42P17` if the old expression is immutable, or if the new one is not or has
+/// another type or other columns.
+pub fn replace_mutable_key_expression(
+    tx: Transaction<'_>,
+    table: Oid,
+    number: i32,
+    sql: &str,
+) -> PgResult<()> {
+    if !tx.session_info.is_superuser() {
+        return Err(PgError::new(
+            code::INSUFFICIENT_PRIVILEGE,
+            "must be superuser to replace a partition key",
+        ));
+    }
+    let refuse = |message: &str| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    tx.lock_relation(&StatementScope::current(tx)?, table, redoubt_txn::LockMode::AccessExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    let rows: Vec<PgPartitionedTable> =
+        scope.catalog().probe(index_oids::PARTITIONED_PARTRELID, &[redoubt_functions::Datum::Oid(table)])?;
+    let mut texts =
+        Vec::from_iter(rows.iter().flat_map(|row| &row.partexprs).flat_map(|texts| split_expressions(texts)));
+    let Some(text) = texts.get_mut((number as usize).wrapping_sub(1)) else {
+        return refuse("the table has no partition key expression with this number");
+    };
+    let relation = scope.relation(table)?;
+    crate::ddl::tables::truncate::check_not_in_use(tx, &relation, "ALTER TABLE")?;
+    let old = read_expression(&scope, text, &relation)?;
+    let raw = redoubt_sql::parse_expression(sql)?;
+    let shape = expression_table_info(&relation);
+    let new = with_analyze_context(&scope, |context| {
+        analyze_expression(&raw, ParseExprKind::PartitionKey, Some(&shape), context)
+    })
+    .map_err(without_position)?;
+    if is_valid_in_new_definition(&old, &scope.env())? || !is_valid_in_new_definition(&new, &scope.env())? {
+        return refuse(
+            "only an expression that is not immutable can be replaced, and only by an immutable one",
+        );
+    }
+    let references = expr_references(&new);
+    let old_columns = expr_references(&old).columns;
+    if new.ty().type_oid != old.ty().type_oid
+        || references.columns.iter().any(|attnum| !old_columns.contains(attnum))
+    {
+        return refuse("the new expression must have the type of the old one, and read no other columns");
+    }
+    *text = expression_to_stored(&scope, &new)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let store = |row: &mut PgPartitionedTable| row.partexprs = Some(join_expressions(&texts).into());
+    ddl.update_by_oid(index_oids::PARTITIONED_PARTRELID, table, store)?;
+    ddl.record_dependencies(ObjectAddress::relation(table), &references.objects, DependencyKind::Normal)
 }
 
 /// Rejects a change to a column that is part of the table's partition key.

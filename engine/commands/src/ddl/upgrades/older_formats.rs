@@ -27,6 +27,7 @@ const FORMAT_4_SCHEMA: &str = "redoubt_format_4";
 pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<bool> {
     match migration {
         Migration::AnalyzeStoredDefinitions => crate::ddl::bind_sql_definitions(tx, FIRST_NORMAL_OID),
+        Migration::RejectedDefinitions => super::format_7::migrate_definitions(tx).map(|()| true),
         Migration::JsonbPartitions => preserve_jsonb_partition_hashes(tx).map(|()| true),
         Migration::ViewColumnOrigins => record_view_column_origins(tx).map(|()| true),
         Migration::ToastIndexes => {

@@ -1,0 +1,196 @@
+//! Rewrites stored trees of volume format 7 and earlier that rely on rules which PostgreSQL lacks. A rewritten tree
+//! gives the same results as before, and prints as SQL that does so too.
+
+use super::codec::{TreeKind, serialize_tree};
+use super::{serialize_view, wrap_in_envelope};
+use crate::analyzer::Analyzer;
+use crate::expressions::params::Params;
+use crate::query::{ColumnType, Expr, Position, Query, RangeFunction, RteKind, SetOperation};
+use crate::relations::rule::RuleAction;
+use crate::statements::statement::AnalyzeContext;
+use crate::types::collate::CODE_POINT_COLLATIONS;
+use crate::visit;
+use redoubt_catalog::{CatalogView, join_expressions, split_expressions};
+use redoubt_error::PgResult;
+use redoubt_functions::collation::DEFAULT_OID;
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_version::is_built_in;
+use std::sync::Arc;
+
+/// Returns the new text for a catalog column that holds one or more trees, or `None` if it needs no change.
+///
+/// # Errors
+/// Fails if a tree cannot be read.
+pub fn migrate_trees(text: &str, context: AnalyzeContext<'_>) -> PgResult<Option<Arc<str>>> {
+    let params = Params::with_inferred_types(Vec::new());
+    let mut analyzer = AnalyzeContext { params, ..context }.into_analyzer();
+    analyzer.allows_view_cycles = true;
+    let mut parts = split_expressions(text);
+    for part in &mut parts {
+        if let Some(new) = analyzer.in_new_level(|analyzer| analyzer.migrate_tree(part))? {
+            *part = new;
+        }
+    }
+    let new: Arc<str> = join_expressions(&parts).into();
+    Ok((*new != *text).then_some(new))
+}
+
+impl Analyzer<'_> {
+    fn migrate_tree(&mut self, text: &str) -> PgResult<Option<Arc<str>>> {
+        let catalog = self.catalog;
+        if TreeKind::Expression.strip_header(text).is_some() {
+            let mut expr: Expr = self.read_stored(TreeKind::Expression, text)?;
+            // Reading has added a cast to any field of a row whose type has changed. Storing the tree keeps that cast.
+            let has_new_cast = self.old_and_new_field_types.take().is_some();
+            let old = expr.clone();
+            visit::rewrite(&mut expr, 0, &mut |node, _| {
+                if let Expr::SubLink(link) = node {
+                    migrate_query(&mut link.query, catalog);
+                }
+                true
+            });
+            unify_collations(&mut expr);
+            let is_changed = has_new_cast || expr != old;
+            is_changed.then(|| serialize_tree(TreeKind::Expression, &expr, catalog)).transpose()
+        } else if TreeKind::Query.strip_header(text).is_some() {
+            let mut query: Query = self.read_stored(TreeKind::Query, text)?;
+            match migrate_query(&mut query, catalog) {
+                false => Ok(None),
+                true if text.starts_with('(') => serialize_view(&query, catalog).map(Some),
+                true => serialize_tree(TreeKind::Query, &query, catalog).map(Some),
+            }
+        } else if TreeKind::RuleActions.strip_header(text).is_some() {
+            let mut actions: Vec<RuleAction> = self.read_stored(TreeKind::RuleActions, text)?;
+            let mut is_changed = false;
+            for action in &mut actions {
+                if let RuleAction::Query(query) = action {
+                    is_changed |= migrate_query(query, catalog);
+                }
+            }
+            let tree = is_changed.then(|| serialize_tree(TreeKind::RuleActions, &actions, catalog));
+            Ok(tree.transpose()?.map(|tree| wrap_in_envelope(&tree, &[])))
+        } else {
+            Ok(None)
+        }
+    }
+}
+
+/// Returns whether the query has changed.
+fn migrate_query(query: &mut Query, catalog: CatalogView<'_>) -> bool {
+    let old = query.clone();
+    visit::for_each_query(query, 0, &mut |query, _| {
+        for entry in &mut query.rtable {
+            if let RteKind::Function { functions, .. } = &mut entry.kind {
+                functions.iter_mut().for_each(|function| convert_unnested_fields(function, catalog));
+            }
+        }
+        visit::rewrite_query(query, 0, &mut |node, _| {
+            unify_collations(node);
+            false
+        });
+        unify_set_operation_collations(query);
+    });
+    *query != old
+}
+
+/// Adds COLLATE wherever `"C"`, `"POSIX"` and `ucs_basic` meet. They sort alike, and used to count as one collation.
+fn unify_collations(node: &mut Expr) {
+    visit::for_each_child_mut(node, &mut unify_collations);
+    match node {
+        Expr::Row { .. } => {}
+        Expr::SubLink(link) => {
+            for test in &mut link.tests {
+                let collations = Vec::from_iter(test.call.args.iter().map(|arg| arg.ty().collation));
+                if are_mixed(&collations) && !matches!(test.left, Expr::Collate { .. }) {
+                    add_collate(&mut test.left, collations[0]);
+                    add_collate(&mut test.call.args[0], collations[0]);
+                }
+            }
+        }
+        _ => {
+            let mut collations = vec![node.ty().collation];
+            visit::for_each_child_mut(node, &mut |child| collations.push(child.ty().collation));
+            collations.retain(|oid| ![0, DEFAULT_OID].contains(oid));
+            if are_mixed(&collations) && !matches!(node, Expr::Collate { .. }) {
+                visit::for_each_child_mut(node, &mut |child| {
+                    if are_mixed(&[collations[0], child.ty().collation]) {
+                        add_collate(child, collations[0]);
+                    }
+                });
+            }
+        }
+    }
+}
+
+fn unify_set_operation_collations(query: &mut Query) {
+    let Some(SetOperation::Node { columns, .. }) = query.set_operation.clone() else { return };
+    for entry in &mut query.rtable {
+        // With COLLATE, an output column would no longer match the keys of GROUP BY.
+        if let RteKind::Subquery(leaf) = &mut entry.kind
+            && leaf.group_by.is_empty()
+            && leaf.set_operation.is_none()
+        {
+            for (target, column) in leaf.target_list.iter_mut().zip(&columns) {
+                if are_mixed(&[column.collation, target.expr.ty().collation]) {
+                    add_collate(&mut target.expr, column.collation);
+                }
+            }
+        }
+    }
+}
+
+fn are_mixed(collations: &[Oid]) -> bool {
+    collations.iter().all(|oid| CODE_POINT_COLLATIONS.contains(oid))
+        && collations.iter().any(|oid| *oid != collations[0])
+}
+
+fn add_collate(expr: &mut Expr, collation: Oid) {
+    *expr = Expr::Collate { arg: Box::new(expr.clone()), collation, position: Position::default() };
+}
+
+/// Preserves how `unnest` treated records that did not match its column definition list: it converted fields through
+/// text, dropped surplus ones, and took missing ones as NULL. Rows that the call spells out are rewritten to match. Any
+/// others are converted during execution.
+fn convert_unnested_fields(function: &mut RangeFunction, catalog: CatalogView<'_>) {
+    let Expr::Call(call) = &mut function.call else { return };
+    let [array] = &mut call.args[..] else { return };
+    if !call.returns_set
+        || !is_built_in(call.proc_oid)
+        || array.ty().type_oid != types::RECORD_ARRAY
+        || call.ty.type_oid != types::RECORD
+    {
+        return;
+    }
+    let Expr::Array { elements, .. } = array else {
+        function.converts_fields = true;
+        return;
+    };
+    for element in elements {
+        match element {
+            Expr::Row { fields, names, ty } if ty.type_oid == types::RECORD => {
+                if fields.len() != function.columns.len() {
+                    *names = (1..=function.columns.len()).map(|number| format!("f{number}").into()).collect();
+                }
+                let mut old = std::mem::take(fields).into_iter();
+                fields.extend(
+                    function.columns.iter().map(|column| convert_field(old.next(), *column, catalog)),
+                );
+            }
+            _ => function.converts_fields = true,
+        }
+    }
+}
+
+fn convert_field(field: Option<Expr>, column: ColumnType, catalog: CatalogView<'_>) -> Expr {
+    let ty = ColumnType { typmod: -1, ..column };
+    let Some(field) = field else { return Expr::Const { value: Datum::Null, ty } };
+    if matches!(catalog.is_binary_coercible(field.ty().type_oid, ty.type_oid), Ok(true)) {
+        return field;
+    }
+    let through_text = |arg: Expr, ty: ColumnType| match arg.ty().type_oid == ty.type_oid {
+        true => arg,
+        false => Expr::CoerceViaIo { arg: Box::new(arg), ty, explicit: true },
+    };
+    let text = ColumnType { type_oid: types::TEXT, typmod: -1, collation: DEFAULT_OID };
+    through_text(through_text(field, text), ty)
+}
