@@ -16,6 +16,7 @@ CREATE TABLE written (a int);
 CREATE VIEW endless AS SELECT w.a, w.b FROM t w JOIN t x USING (b) JOIN t y USING (b) JOIN t z USING (b);
 CREATE VIEW crossed AS SELECT w.a, x.b FROM t w, t x, t y, t z;
 
+CREATE EXTENSION pg_hint_plan;
 CREATE EXTENSION postgres_fdw;
 DO $$
 BEGIN

@@ -83,6 +83,13 @@ fn a_dump_contains_only_user_defined_reference_systems() {
     );
     assert_eq!(server.psql(&dumped), "9377|POINT(6.28 0)\n990001|POINT(3.14 0)");
 
+    // ON CONFLICT decides what happens to a built-in row.
+    let upsert = "INSERT INTO spatial_ref_sys (srid, srtext) VALUES (3857, 'own') ON CONFLICT (srid) DO";
+    server.psql(&format!("{upsert} NOTHING"));
+    assert_eq!(server.psql(&dumped), "9377|POINT(6.28 0)\n990001|POINT(3.14 0)");
+    server.psql(&format!("{upsert} UPDATE SET srtext = excluded.srtext"));
+    assert_eq!(server.psql("SELECT auth_name, srtext FROM spatial_ref_sys WHERE srid = 3857"), "EPSG|own");
+
     let refused =
         server.try_psql("SELECT ST_Transform(ST_Point(9, 50, 4326), '+proj=longlat +nadgrids=hesse.gsb')");
     assert!(refused.as_ref().is_err_and(|error| error.contains("grid \"hesse.gsb\"")), "{refused:?}");

@@ -34,7 +34,7 @@ pub use expressions::ddl_expr::{
     ExpressionTableInfo, analyze_check, analyze_column_conversion, analyze_column_default, analyze_condition,
     analyze_default, analyze_default_as_type, analyze_expression, analyze_generated,
     analyze_index_expression, analyze_index_predicate, analyze_partition_value, analyze_type_default,
-    find_field_type_change, is_mutable_only_by_final_cast,
+    find_field_type_change,
 };
 pub use expressions::domain::domain_value_pseudo_table;
 pub use expressions::expr_row::row_comparison_error;

@@ -200,8 +200,8 @@ pub struct RangeTblEntry {
 pub struct TableSample {
     /// The sampling method.
     pub method: SampleMethod,
-    /// The method's argument, which is a percentage (`float4`) or a row count (`int8`), followed by the REPEATABLE seed
-    /// (`float8`) if there is one.
+    /// The method's argument, which is a percentage (`float4`), a row count (`int8`) or a time (`float8`), followed by
+    /// the REPEATABLE seed (`float8`) if there is one.
     pub args: Vec<Expr>,
 }
 
@@ -215,15 +215,26 @@ pub enum SampleMethod {
     /// Samples whole blocks, up to a number of rows (the `tsm_system_rows` extension). Holds the OID of the extension's
     /// handler function.
     SystemRows(Oid),
+    /// Samples whole blocks, for a number of milliseconds (the `tsm_system_time` extension). Holds the handler's OID.
+    SystemTime(Oid),
 }
 
 impl SampleMethod {
+    /// The OID of the handler function, if the method belongs to an extension.
+    pub fn handler(self) -> Option<Oid> {
+        match self {
+            SampleMethod::Bernoulli | SampleMethod::System => None,
+            SampleMethod::SystemRows(handler) | SampleMethod::SystemTime(handler) => Some(handler),
+        }
+    }
+
     /// The method's SQL name.
     pub fn name(self) -> &'static str {
         match self {
             SampleMethod::Bernoulli => "bernoulli",
             SampleMethod::System => "system",
             SampleMethod::SystemRows(_) => "system_rows",
+            SampleMethod::SystemTime(_) => "system_time",
         }
     }
 }

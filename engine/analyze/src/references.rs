@@ -85,9 +85,7 @@ pub fn query_references(query: &Query) -> Vec<ObjectAddress> {
                         .filter_map(|(field, _)| field),
                 );
             }
-            if let Some(crate::query::SampleMethod::SystemRows(handler)) =
-                entry.sample.as_ref().map(|sample| sample.method)
-            {
+            if let Some(handler) = entry.sample.as_ref().and_then(|sample| sample.method.handler()) {
                 found.push(ObjectAddress::new(class::PROC, handler));
             }
             if entry.perms_relid == 0 {

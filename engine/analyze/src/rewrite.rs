@@ -250,7 +250,8 @@ impl Analyzer<'_> {
         let mut fired = RuleFiringResult::default();
         for row in relation.rules.iter().filter(|row| row.ev_type == rule_event_code(query.command)) {
             let is_replica = self.env.real_parameter("session_replication_role")? == REPLICATION_ROLE_REPLICA;
-            if row.ev_enabled != 'A' && row.ev_enabled != if is_replica { 'R' } else { 'O' } {
+            let is_enabled = row.ev_enabled == 'A' || row.ev_enabled == if is_replica { 'R' } else { 'O' };
+            if !is_enabled || self.env.applies_replicated_row() {
                 continue;
             }
             let rule = self.load_rule_for_firing(relation, row)?;

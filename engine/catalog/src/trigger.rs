@@ -57,6 +57,14 @@ impl TriggerTiming {
     }
 }
 
+impl crate::Relation {
+    /// Whether this is PostGIS's `spatial_ref_sys`, and the trigger is the one that deletes a built-in row to make room
+    /// for an inserted one. That trigger would otherwise remove the conflict that ON CONFLICT is meant to find.
+    pub fn replaces_built_in_rows_by(&self, trigger: &PgTrigger) -> bool {
+        &*trigger.tgname == "replace_built_in" && &*self.name == "spatial_ref_sys"
+    }
+}
+
 impl PgTrigger {
     /// The `tgtype` bit for FOR EACH ROW.
     pub const ROW: i16 = 1;

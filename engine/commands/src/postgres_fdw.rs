@@ -12,7 +12,7 @@ use redoubt_analyze::query::CommandType;
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
+use redoubt_exec::{ForeignChange, ForeignScanProgress, ForeignScanRequest, RemoteCursor};
 use redoubt_functions::{Datum, Oid, io, parse_bool, quote_literal, types};
 use redoubt_plan::foreign::{RemoteStatement, RemoteTable};
 use redoubt_statement::scope::StatementScope;
@@ -32,12 +32,11 @@ struct OpenForeignTable<'a> {
     user: Oid,
 }
 
-/// Passes the next rows of a scan to `emit`, with their values as text. `cursor` is the number of the scan's open
-/// remote cursor.
+/// Passes the next rows of a scan to `emit`, with their values as text. `cursor` is the scan's open remote cursor.
 pub fn fetch_rows(
     scope: &StatementScope<'_>,
     read: &ForeignScanRequest<'_>,
-    cursor: &mut Option<u64>,
+    cursor: &mut Option<RemoteCursor>,
     emit: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
 ) -> PgResult<ForeignScanProgress> {
     let table = OpenForeignTable::open(scope, read.relid, read.user)?;
@@ -48,33 +47,33 @@ pub fn fetch_rows(
     };
     let mut sql = String::new();
     if let Some(statement) = &read.statement {
+        *cursor = None;
         let text = statement_text(scope, statement)?;
         if !statement.uses_cursor {
             return table.run_without_cursor(&text, read.modifying_command, &mut each);
         }
-        // Do not use a cursor inside a savepoint: a rollback would close it, whereas a local sort or join would keep
-        // its rows.
-        if !statement.is_unordered_single_table_scan && scope.tx.subtransaction_depth() > 0 {
+        // A rollback to the current savepoint would close a remote cursor that is declared now.
+        if read.plan.is_some_and(|plan| scope.tx.may_outlive_subtransaction(plan)) {
             return table.run_without_cursor(&text, None, &mut each);
         }
-        let connections = RemoteConnections::for_transaction(scope.tx);
-        let number = connections.next_cursor_number();
+        let number = cursor.insert(RemoteConnections::for_transaction(scope.tx).new_cursor());
         sql = format!("DECLARE c{number} NO SCROLL CURSOR FOR {text}; ");
-        let unfinished = cursor.replace(number).filter(|earlier| connections.is_cursor_known_open(*earlier));
-        sql.extend(unfinished.map(|unfinished| format!("CLOSE c{unfinished}; ")));
     }
-    let number = cursor.ok_or_else(handler_changed_error)?;
+    let open = cursor.as_ref().ok_or_else(handler_changed_error)?;
     let fetch_size = table
         .options
         .get("fetch_size")
         .and_then(|size| size.trim().parse().ok())
         .unwrap_or(DEFAULT_FETCH_SIZE);
-    table.query(&format!("{sql}FETCH {fetch_size} FROM c{number}"), Some(&mut each))?;
+    table.query(&format!("{sql}FETCH {fetch_size} FROM c{open}"), Some(&mut each))?;
+    if read.statement.is_some() {
+        RemoteConnections::for_transaction(scope.tx).record_declared_cursor(open);
+    }
     if count == fetch_size {
         return Ok(ForeignScanProgress::MayHaveMoreRows);
     }
     *cursor = None;
-    table.query(&format!("CLOSE c{number}"), None).map(|_| ForeignScanProgress::Done)
+    Ok(ForeignScanProgress::Done)
 }
 
 /// Inserts, updates or deletes one remote row. Returns `None` if no row changed. Otherwise returns the row as the

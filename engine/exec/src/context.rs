@@ -130,9 +130,13 @@ pub trait SessionInterface {
     fn read_foreign_rows(
         &self,
         read: &ForeignScanRequest<'_>,
-        cursor: &mut Option<u64>,
+        cursor: &mut Option<crate::RemoteCursor>,
         on_row: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress>;
+
+    /// Records which children an Append has kept, after pruning by values that no row changes. The statement no longer
+    /// uses the other partitions.
+    fn record_unpruned_children(&self, plan: &redoubt_plan::Plan, node: redoubt_plan::NodeId, kept: &[usize]);
 
     /// Changes a row of a foreign table, and returns it as stored, or `None` if no row was changed.
     ///

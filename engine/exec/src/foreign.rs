@@ -8,6 +8,8 @@ use redoubt_plan::node::RequiredPrivileges;
 
 /// A scan of a foreign table.
 pub struct ForeignScanRequest<'a> {
+    /// The plan that the scan belongs to, or `None` for a query of the planner.
+    pub plan: Option<&'a Plan>,
     /// The foreign table's OID.
     pub relid: Oid,
     /// The user whose privileges apply. 0 means the current user.
@@ -17,6 +19,10 @@ pub struct ForeignScanRequest<'a> {
     /// The command that changes the scanned rows, if the table is the statement's target.
     pub modifying_command: Option<CommandType>,
 }
+
+/// A scan's hold on its remote cursor, with the cursor's number. The wrapper keeps a weak reference, and closes the
+/// cursor once the scan has dropped this one.
+pub type RemoteCursor = std::sync::Arc<u64>;
 
 /// The state of a foreign scan after a fetch.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -14,6 +14,7 @@ pub(crate) use scans::add_initial_index_searches;
 use crate::exec::Exec;
 use crate::node::PlanState;
 use crate::spill::row_bytes;
+use crate::spill::tuple_store::TupleStore;
 use redoubt_access::IndexPrefetcher;
 use redoubt_buffer::{ColdReadCount, ReadAhead};
 use redoubt_error::{PgResult, propagate_transient_error};
@@ -43,6 +44,8 @@ struct LookAheadBuffer {
     rows: VecDeque<Vec<Datum>>,
     /// How the input ended after the buffered rows, normally or with an error. `None` if it has not ended.
     input_end_result: Option<PgResult<()>>,
+    /// All of the input's rows and the position of the next one, after [`LookAheadInput::read_all`].
+    all_rows: Option<(TupleStore, usize)>,
 }
 
 impl LookAheadInput {
@@ -70,6 +73,18 @@ impl LookAheadInput {
         found
     }
 
+    /// Runs the input to its end before any row has been returned, and keeps its rows for [`LookAheadInput::next`].
+    #[cold]
+    pub(crate) fn read_all(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
+        let slots = &x.plan.nodes[self.input.id().index()].live_slots;
+        let mut rows = TupleStore::default();
+        while self.input.next(x)? {
+            rows.push(x, slots)?;
+        }
+        self.buffer = Some(Box::new(LookAheadBuffer { all_rows: Some((rows, 0)), ..Default::default() }));
+        Ok(())
+    }
+
     /// Discards the buffered rows and restarts the input; see [`PlanState::rescan`].
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.cache_misses_at_last_row = None;
@@ -91,6 +106,16 @@ impl LookAheadInput {
 
     #[inline(never)]
     fn next_buffered_row(&mut self, x: &mut Exec<'_>, had_cache_miss: bool) -> PgResult<bool> {
+        if let Some((rows, position)) = self.buffer.as_mut().and_then(|buffer| buffer.all_rows.as_mut()) {
+            if *position == rows.len() {
+                return Ok(false);
+            }
+            x.ctx.check_for_interrupts()?;
+            let slots = &x.plan.nodes[self.input.id().index()].live_slots;
+            rows.load(x, slots, *position)?;
+            *position += 1;
+            return Ok(true);
+        }
         let mut early = self.buffer.take().unwrap_or_default();
         if had_cache_miss && early.rows.is_empty() && early.input_end_result.is_none() {
             self.fill(x, &mut early)?;

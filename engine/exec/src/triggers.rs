@@ -360,7 +360,9 @@ impl<'a> Exec<'a> {
         }
         let mut has_fired = false;
         for trigger in &node.write_info.triggers {
-            if !trigger_matches(trigger, event, TriggerTiming::Before, true, assigned_columns) {
+            if !trigger_matches(trigger, event, TriggerTiming::Before, true, assigned_columns)
+                || node.on_conflict.is_some() && node.write_info.relation.replaces_built_in_rows_by(trigger)
+            {
                 continue;
             }
             let tids = RowTids { old: old_tid, ..RowTids::NONE };

@@ -28,6 +28,7 @@ mod scripted;
 mod tablefunc;
 mod triggers;
 mod tsm_system_rows;
+mod tsm_system_time;
 mod unaccent;
 mod uuid_ossp;
 mod vector;
@@ -81,6 +82,7 @@ static EXTENSIONS: &[Extension] = &[
     postgres_fdw::EXTENSION,
     tablefunc::EXTENSION,
     tsm_system_rows::EXTENSION,
+    tsm_system_time::EXTENSION,
     unaccent::EXTENSION,
     uuid_ossp::EXTENSION,
     vector::EXTENSION,

@@ -377,6 +377,19 @@ pub trait Env {
         Ok(false)
     }
 
+    /// Whether the statement applies a row that a subscription has received. It then fires no rules.
+    fn applies_replicated_row(&self) -> bool {
+        false
+    }
+
+    /// Returns the function of a user-defined type's cast to `json`, with its OID.
+    ///
+    /// # Errors
+    /// Fails if the catalog cannot be read.
+    fn json_cast(&self, _type_oid: Oid) -> PgResult<Option<(crate::ScalarFn, Oid)>> {
+        Ok(None)
+    }
+
     /// Returns `self` as `Any`, so that SQL functions in the crate that implements this trait can downcast to their
     /// concrete environment.
     fn as_any(&self) -> &dyn Any;

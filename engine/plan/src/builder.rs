@@ -2,7 +2,7 @@
 //! (the array of values that an execution works on).
 
 use crate::metadata::ColumnStats;
-use crate::metadata::{PlannerContext, Rewrite};
+use crate::metadata::{PlannerContext, Rewrite, RewritePermit, RowUse};
 use crate::node::{NodeId, NodeKind, PlanNode, RequiredPrivileges};
 use crate::planner::path::Path;
 use crate::planner::relset::RelSet;
@@ -76,8 +76,12 @@ pub(crate) struct Builder<'a> {
     /// The subplans of each subquery in the statement. A subquery has a single subplan, unless rewrites have made
     /// copies of it that refer to different columns.
     pub planned_sublinks: BTreeMap<EvaluationId, Vec<(SubLink, SubPlanId)>>,
-    /// Whether rows may be rechecked after a concurrent update. If so, every FROM item must have its own node.
-    pub may_recheck_rows: bool,
+    /// What the statement does with its rows. This decides which rewrites are safe.
+    pub row_use: RowUse,
+    /// The subqueries that PostgreSQL would try to join.
+    pub written_join_sublinks: BTreeSet<EvaluationId>,
+    /// Whether any other subquery has become a join.
+    pub has_derived_joins: bool,
     /// The subqueries that are a plain UNION ALL and return the same rows each time they run.
     pub repeatable_union_all_rels: RelSet,
     /// The UNION ALL subqueries whose entries in `referenced_columns` have already been reduced to the columns that the
@@ -212,7 +216,9 @@ impl<'a> Builder<'a> {
             array_cache_count: 0,
             permissions: Vec::new(),
             compiled_subplans: vec![Vec::new()],
-            may_recheck_rows: false,
+            row_use: RowUse::Read,
+            written_join_sublinks: BTreeSet::new(),
+            has_derived_joins: false,
             repeatable_union_all_rels: RelSet::new(),
             unions_with_pruned_columns: RelSet::new(),
             writes_or_locks_rows: false,
@@ -235,9 +241,19 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Whether a rewrite is enabled.
+    /// Returns a permit if a rewrite is enabled, and safe in this statement.
+    pub(crate) fn permit(&self, rewrite: Rewrite) -> Option<RewritePermit> {
+        self.ctx.settings.rewrites.permit(rewrite, self.row_use)
+    }
+
+    /// Whether a rewrite is enabled, and safe in this statement.
     pub(crate) fn is_enabled(&self, rewrite: Rewrite) -> bool {
-        self.ctx.settings.rewrites.contains(rewrite)
+        self.permit(rewrite).is_some()
+    }
+
+    /// Whether rows may be rechecked after a concurrent update. If so, every FROM item must have its own node.
+    pub(crate) fn may_recheck_rows(&self) -> bool {
+        self.row_use == RowUse::Rechecked
     }
 
     /// Allocates a slot, initially NULL.

@@ -10,11 +10,13 @@
 use crate::builder::{Builder, CteState};
 use crate::node::RequiredPrivileges;
 use crate::planner::plan::sublink::outer_columns;
+use crate::planner::prep::row_use::conjunct_sublinks;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::types;
 
 /// The information about a query level that its nested levels need.
 pub(crate) struct EnclosingLevel {
@@ -53,7 +55,9 @@ impl Builder<'_> {
         visit::visit_query(query, 0, &mut |expr, _| {
             if let Expr::Var(var) = expr {
                 self.referenced_columns.entry(var.rt).or_default().insert(var.attno);
-                if var.attno == 0 {
+                // A test for a row's presence does not know its type, and must not replace a named one.
+                if var.attno == 0 && (var.type_oid != types::RECORD || !self.row_types.contains_key(&var.rt))
+                {
                     self.row_types.insert(var.rt, var.type_oid);
                 }
             }
@@ -107,7 +111,14 @@ impl Builder<'_> {
         if let Some(operation) = &mut query.set_operation {
             offset_set_op_rt_indexes(operation, base);
         }
-        self.flatten_level_exprs(query, outer)
+        // PostgreSQL does not join an EXISTS that has a WITH clause. Renumbering removes those clauses.
+        let is_joined = |link: &SubLink| link.kind == SubLinkKind::Any || link.query.ctes.is_empty();
+        let joined = Vec::from_iter(conjunct_sublinks(&query.jointree).into_iter().map(is_joined));
+        self.flatten_level_exprs(query, outer)?;
+        self.guard_nullable_join_rows(query);
+        let links = conjunct_sublinks(&query.jointree).into_iter().zip(joined);
+        self.written_join_sublinks.extend(links.filter(|(_, joined)| *joined).map(|(link, _)| link.identity));
+        Ok(())
     }
 
     /// Renumbers the range-table references in a query level's expressions. Expressions inside its range table are left

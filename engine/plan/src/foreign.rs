@@ -71,8 +71,6 @@ pub struct RemoteQuery {
     pub value_input_slots: SlotSet,
     /// Whether the remote query has LIMIT or OFFSET.
     pub has_limit: bool,
-    /// Whether the query is a simple table scan that needs no order and runs once per statement.
-    pub is_plain_scan: bool,
 }
 
 /// A column of a remote query's result.
@@ -94,8 +92,6 @@ pub struct RemoteStatement<'a> {
     pub values: Vec<(Datum, Oid)>,
     /// Whether the statement's rows are fetched in batches, through a cursor.
     pub uses_cursor: bool,
-    /// Whether the statement is a simple table scan that needs no order and runs once per local statement.
-    pub is_unordered_single_table_scan: bool,
 }
 
 /// The planner's information about a `postgres_fdw` table.

@@ -17,12 +17,14 @@ use std::sync::Arc;
 mod column_stats;
 mod expressions;
 mod index;
+mod rewrites;
 mod settings;
 
 pub use column_stats::ColumnStats;
 pub use expressions::{column_type, operator_call};
 pub use index::{ExclusionOperator, IndexColumn, IndexForm, IndexInfo};
-pub use settings::{ConstraintExclusion, PlannerSettings, Rewrite, RewriteSet};
+pub use rewrites::{Rewrite, RewritePermit, RewriteSet, RowUse};
+pub use settings::{ConstraintExclusion, PlannerSettings};
 
 /// The size of a relation, now and at its last VACUUM or ANALYZE.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -55,6 +57,8 @@ pub struct MemberTable {
 /// The information about a partitioned table that is needed to find a row's partition.
 #[derive(Clone, Debug)]
 pub struct PartitionInfo {
+    /// The name of the table's schema.
+    pub schema: Arc<str>,
     /// Its name.
     pub name: Arc<str>,
     /// Its columns.
@@ -226,8 +230,6 @@ pub struct TableWriteInfo {
     pub partition_constraint: Vec<Expr>,
     /// Stored generated columns, over range-table entry 0.
     pub generated_columns: Vec<(i16, Expr)>,
-    /// The stored generated columns whose values depend on settings, each with the columns that it reads.
-    pub mutable_generated_columns: Vec<(i16, Vec<i16>)>,
     /// Foreign keys of this table.
     pub foreign_keys: Vec<Arc<ForeignKey>>,
     /// The foreign keys that refer to this table, including self-referencing ones.

@@ -33,14 +33,16 @@ pub struct ModifyTable {
     /// For a member of an inheritance tree, the `TableWriteInfo` of the table that the statement names. The statement
     /// triggers that fire are those of the named table.
     pub root_write_info: Option<Arc<TableWriteInfo>>,
-    /// Computes stored generated columns in the new row.
-    pub generated_columns_program: Program,
+    /// The generated columns, which are computed in the new row.
+    pub generated_columns: Vec<GeneratedColumn>,
     /// The values of virtual columns that are NOT NULL, by attribute number.
     pub not_null_virtual_columns: Vec<(i16, CompiledValue)>,
     /// The WHERE condition of COPY FROM, evaluated on the new row. Rows that do not satisfy it are skipped.
     pub copy_where_condition: Option<CompiledValue>,
     /// For COPY FROM, whether a column default or the WHERE condition may read the rows that were inserted earlier.
     pub may_read_copied_rows: bool,
+    /// Whether the input runs to its end before the first row is changed, because it would see the changes.
+    pub reads_whole_input_first: bool,
     /// Tests the partition constraint on the new row. Set for a partition that is modified directly or whose rows may
     /// have to move.
     pub partition_check: Option<CompiledValue>,
@@ -87,7 +89,25 @@ pub struct ModifyTable {
     pub routing: Option<Box<Routing>>,
 }
 
+/// A generated column of the new row.
+#[derive(Debug)]
+pub struct GeneratedColumn {
+    /// The column's attribute number.
+    pub attno: i16,
+    /// The attribute numbers of the columns that it is computed from.
+    pub inputs: Vec<i16>,
+    /// The program that computes it into the new row.
+    pub program: Program,
+}
+
 impl ModifyTable {
+    /// Returns this node, and those for the partitions and children whose rows it may change.
+    pub fn with_member_tables(&self) -> impl Iterator<Item = &ModifyTable> {
+        let children = self.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.modify_node);
+        let leaves = self.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
+        children.chain(leaves).chain([self])
+    }
+
     /// Whether RETURNING or a view's check option reads a row after it is modified.
     pub fn reads_modified_rows(&self) -> bool {
         self.has_returning || !self.view_check_options.is_empty()
@@ -138,6 +158,8 @@ pub struct PartitionRouter {
     pub relid: Oid,
     /// The table's name.
     pub name: Arc<str>,
+    /// The name of the table's schema.
+    pub schema: Arc<str>,
     /// The program that computes a row's partition key.
     pub partition_key_program: Program,
     /// The key's columns.

@@ -67,6 +67,8 @@ pub struct Plan {
     pub first_column_slot: Slot,
     /// The number of array caches that each execution allocates, for hashing the arrays of `= ANY` and `<> ALL`.
     pub array_cache_count: u32,
+    /// Whether the plan joins a subquery that PostgreSQL keeps in a filter. WHERE CURRENT OF then needs another plan.
+    pub has_derived_joins: bool,
     /// Privileges to check before execution.
     pub permissions: Vec<RequiredPrivileges>,
     /// Whether the statement neither changes data nor locks rows.
@@ -101,6 +103,32 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns the statement's name for messages. That of a SELECT includes its first locking clause.
+    pub fn statement_name(&self) -> &'static str {
+        use redoubt_analyze::query::LockStrength;
+        let lock = self.nodes.iter().rev().find_map(|node| match &node.kind {
+            NodeKind::LockRows(node) => node.locks.first(),
+            _ => None,
+        });
+        match (self.command, lock.map(|lock| lock.strength)) {
+            (CommandType::Insert, _) => "INSERT",
+            (CommandType::Update, _) => "UPDATE",
+            (CommandType::Delete, _) => "DELETE",
+            (CommandType::Merge, _) => "MERGE",
+            (CommandType::Select, None) => "SELECT",
+            (CommandType::Select, Some(LockStrength::KeyShare)) => "SELECT FOR KEY SHARE",
+            (CommandType::Select, Some(LockStrength::Share)) => "SELECT FOR SHARE",
+            (CommandType::Select, Some(LockStrength::NoKeyUpdate)) => "SELECT FOR NO KEY UPDATE",
+            (CommandType::Select, Some(LockStrength::Update)) => "SELECT FOR UPDATE",
+        }
+    }
+
+    /// Whether a TOASTed value may be fetched only when a later node needs it.
+    pub(crate) fn may_defer_detoasting(&self) -> bool {
+        use crate::metadata::{Rewrite, RowUse};
+        self.read_only && self.settings.rewrites.permit(Rewrite::DeferredDetoast, RowUse::Addressed).is_some()
+    }
+
     /// Returns, for each node, whether it is one of the given nodes or a descendant of one.
     pub fn subtree_node_mask(&self, mut open: Vec<NodeId>) -> Vec<bool> {
         let mut is_inside = vec![false; self.nodes.len()];

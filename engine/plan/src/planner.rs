@@ -18,7 +18,7 @@ pub(crate) mod prep;
 pub(crate) mod relset;
 
 use crate::builder::Builder;
-use crate::metadata::{PlannerContext, Rewrite};
+use crate::metadata::{PlannerContext, Rewrite, RowUse};
 use crate::node::{NodeKind, OutputColumn, Plan};
 use crate::projection::{ProjectionKind, junk_targets};
 use level::{LevelPlanner, PlannedLevel};
@@ -57,25 +57,25 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     }
     prep::expand::expand_sql_calls(&mut query, ctx)?;
     prep::virtual_columns::expand_virtual_columns(&mut query, ctx)?;
-    if ctx.settings.rewrites.contains(Rewrite::RowListsToJoins) {
-        prep::row_lists::convert_row_lists_to_subqueries(&mut query);
-    }
+    let row_use = prep::row_use::statement_row_use(&mut query, ctx);
+    prep::row_lists::convert_row_lists_to_subqueries(&mut query, ctx, row_use)?;
     if !prep::constant_relations::has_single_row_values_list(&mut query)
         && !prep::fold::rows::has_constant_row(&query)
     {
-        return plan_statement(query, ctx);
+        return plan_statement(query, ctx, row_use);
     }
     // Once VALUES or row fields are substituted, constant folding may fail on an expression that no row reaches.
     // Existing SQL relies on such an expression not being evaluated, so retry without these rewrites.
-    redoubt_error::propagate_transient_error(plan_statement(query.clone(), ctx))?.or_else(|_| {
+    redoubt_error::propagate_transient_error(plan_statement(query.clone(), ctx, row_use))?.or_else(|_| {
         let mut settings = ctx.settings.clone();
         settings.rewrites = settings.rewrites.without(Rewrite::ValuesPullup).without(Rewrite::RowFolding);
-        plan_statement(query, &PlannerContext { settings: &settings, ..*ctx })
+        plan_statement(query, &PlannerContext { settings: &settings, ..*ctx }, row_use)
     })
 }
 
-fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
+fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>, row_use: RowUse) -> PgResult<Plan> {
     let mut builder = Builder::new(ctx);
+    builder.row_use = row_use;
     builder.flatten_statement(&mut query)?;
     let command = query.command;
     let planned = match command {
@@ -173,6 +173,7 @@ impl<'a> Builder<'a> {
 
     fn finish_plan(mut self, command: CommandType, top: TopPlan) -> PgResult<Plan> {
         self.fill_scan_columns();
+        self.order_remote_reads_before_changes();
         if self.subplans.iter().any(|subplan| subplan.is_result_cacheable) {
             // A volatile call between two runs may change a setting that the subquery reads.
             for site in &self.call_sites {
@@ -198,6 +199,7 @@ impl<'a> Builder<'a> {
             columns: top.columns,
             first_column_slot: top.first_column_slot,
             array_cache_count: self.array_cache_count,
+            has_derived_joins: self.has_derived_joins,
             permissions: self.permissions,
             read_only: !self.writes_or_locks_rows,
             planning_period: None.into(),

@@ -36,6 +36,11 @@ pub struct Pruning {
 }
 
 impl Pruning {
+    /// Whether an operand needs an outer row or a subquery.
+    pub fn depends_on_rows(&self) -> bool {
+        self.operand_needs_outer_row.contains(&true)
+    }
+
     /// Returns the indexes of the children that may have matching rows, in ascending order.
     ///
     /// # Errors

@@ -86,6 +86,7 @@ pub fn compile_row_program(
         columns: Vec::new(),
         first_column_slot: first_row_slot,
         array_cache_count: builder.array_cache_count,
+        has_derived_joins: false,
         permissions: Vec::new(),
         read_only: true,
         planning_period: None.into(),

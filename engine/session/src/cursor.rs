@@ -195,7 +195,9 @@ impl Session {
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
         let found = self.cursors.borrow_mut().remove(name);
         let mut cursor = found.ok_or_else(|| cursor_not_found_error(name))?;
+        self.running_cursor_rows.borrow_mut().push(cursor.view_row(name));
         let result = if cursor.has_failed { Err(portal_cannot_run_error(name)) } else { f(&mut cursor) };
+        self.running_cursor_rows.borrow_mut().pop();
         if result.is_err() {
             (cursor.has_failed, cursor.rows) = (true, CursorRowStore::default());
             cursor.statement.take().into_iter().for_each(RunningStatement::abort);

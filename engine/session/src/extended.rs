@@ -234,7 +234,7 @@ impl Session {
                     Err(error) => return Err(error),
                 };
         } else if let Some(statement) = &prepared.utility
-            && (!types.is_empty() || text.contains('$'))
+            && (from_sql || !types.is_empty() || text.contains('$'))
         {
             prepared.param_types = self.parameters_of_utility(&statement.kind, types)?;
         }

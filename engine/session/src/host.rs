@@ -160,7 +160,7 @@ impl FunctionCallbacks for Session {
         &self,
         scope: &StatementScope<'_>,
         read: &ForeignScanRequest<'_>,
-        cursor: &mut Option<u64>,
+        cursor: &mut Option<redoubt_exec::RemoteCursor>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress> {
         if scope.catalog().is_postgres_fdw_server(scope.catalog().foreign_table(read.relid)?.ftserver)? {

@@ -102,6 +102,17 @@ impl Session {
 
     /// Executes EXECUTE, and returns the command tag of the prepared statement.
     pub(crate) fn execute_named(&self, execute: &Execute, client: &mut dyn Client) -> PgResult<String> {
+        let prepared = self.find_prepared(execute.name.as_str())?;
+        // The only utility statement that PREPARE accepts is SELECT INTO.
+        if let Some(Statement { kind: ast::StatementKind::Utility(utility), .. }) =
+            prepared.utility.as_deref()
+            && prepared.is_from_sql_prepare
+        {
+            self.tx().ensure_transaction()?;
+            let params = self.evaluate_execute_params(execute.name.as_str(), &prepared, &execute.params)?;
+            let bound = BoundParams::from_numbered(&prepared.param_types, &params);
+            return self.run_bound_utility(utility, &prepared.text, bound, client);
+        }
         let (prepared, planned, params) = self.plan_execute_statement(execute)?;
         self.report_executed_plan(&planned.plan);
         self.count_planning_time(&planned.plan);

@@ -78,6 +78,8 @@ pub struct Session {
     pub(crate) failed_portals: RefCell<Vec<String>>,
     /// The open cursors, by name.
     pub(crate) cursors: RefCell<FxHashMap<String, crate::cursor::Cursor>>,
+    /// The rows of `pg_cursors` for the cursors that are running, and so have been taken out of `cursors`.
+    pub(crate) running_cursor_rows: RefCell<Vec<[redoubt_functions::Datum; 6]>>,
     /// The result formats requested by Bind, while the portal of a utility statement runs.
     pub(crate) portal_formats: Option<Box<[i16]>>,
     /// A cache of the statements that were prepared without a name, keyed by their text.
@@ -207,6 +209,7 @@ impl Session {
             portals: Portals::default(),
             failed_portals: RefCell::default(),
             cursors: RefCell::default(),
+            running_cursor_rows: RefCell::default(),
             portal_formats: None,
             unnamed_statement_cache: RefCell::default(),
             transaction_statement_cache: RefCell::default(),

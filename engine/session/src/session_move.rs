@@ -228,6 +228,7 @@ impl Session {
             sequence_wait_tracker: _,
             unflushed_temp_commit_count: _,
             // These fields only matter during a statement or a transaction.
+            running_cursor_rows: _,
             transaction_block: _,
             txn: _,
             portals: _,

@@ -157,6 +157,18 @@ impl Env for StatementEnv<'_> {
         Ok(members.iter().map(|row| EnumValue { oid: row.oid, sort_order: row.enumsortorder }).collect())
     }
 
+    fn applies_replicated_row(&self) -> bool {
+        self.tx.applies_replicated_row()
+    }
+
+    fn json_cast(&self, type_oid: Oid) -> PgResult<Option<(redoubt_functions::ScalarFn, Oid)>> {
+        let cast = self.catalog.cast(type_oid, redoubt_functions::types::JSON)?;
+        let Some(cast) = cast.filter(|cast| cast.castfunc != 0) else { return Ok(None) };
+        let (view, search_path) = (self.catalog, self.search_path);
+        let reader = redoubt_plan::CatalogReader { view, env: self, search_path, host: self.scope };
+        reader.support_function(cast.castfunc).map(Some)
+    }
+
     fn check_domain(&self, domain: Oid, value: &Datum) -> PgResult<()> {
         self.tx.state.has_read_session_state.set(true);
         self.check_domain_value(domain, value)

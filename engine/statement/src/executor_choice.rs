@@ -115,7 +115,9 @@ impl Transaction<'_> {
         let replan = |settings: &PlannerSettings| with_base_types(replan(settings)?, env);
         let hints = plan.settings.hints.clone();
         let asked = hints.as_ref().and_then(|hints| hints.parallelism(&plan));
+        // A hint must not take a cursor's scan away from WHERE CURRENT OF.
         let by_rows = &*self.settings.text(Parameter::RedoubtExecutor) == "row"
+            || fraction > 0.0 && hints.is_some()
             || asked.is_some_and(|asked| asked.workers == 0);
         if !by_rows && (self.requires_datafusion() || asked.is_some_and(|asked| asked.ignores_cost)) {
             let has_hints = hints.is_some();
@@ -190,7 +192,7 @@ impl Transaction<'_> {
             has_runtime_join_filters: true,
             semi_joins_hash_smaller_side: true,
             // A sort key that is folded to a constant loses its sort, which DataFusion's windows and limits need.
-            rewrites: session.rewrites.without(Rewrite::RowListsToJoins).without(Rewrite::ValuesPullup),
+            rewrites: session.rewrites.without(Rewrite::RowListsToSubqueries).without(Rewrite::ValuesPullup),
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             hints,
             ..session

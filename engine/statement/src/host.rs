@@ -75,7 +75,7 @@ pub trait FunctionCallbacks {
         &self,
         scope: &StatementScope<'_>,
         read: &ForeignScanRequest<'_>,
-        cursor: &mut Option<u64>,
+        cursor: &mut Option<redoubt_exec::RemoteCursor>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress>;
 

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_plan::range::RangeKind;
-use redoubt_plan::{NodeKind, Plan, PlanNode, children};
-use std::collections::BTreeSet;
+use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, children};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The kind of caller that started a statement. This determines which DDL is rejected on tables that the statement only
@@ -41,6 +41,8 @@ pub(crate) struct RunningStatements {
     /// Whether a partition was added, shrinking the range of a default partition, while any statement of this
     /// transaction was running.
     has_narrowed_default_partition: bool,
+    /// The tables whose rows a command is passing to expressions, each with the command's call depth.
+    tables_under_command: Vec<(Oid, u32)>,
 }
 
 struct StatementEntry {
@@ -54,6 +56,8 @@ struct StatementEntry {
     target_table: Option<Oid>,
     /// The default partitions whose range shrank because a partition was added while the statement was running.
     narrowed_default_partitions: Vec<Oid>,
+    /// The Append nodes that have pruned by values that no row changes, each with the children that it has kept.
+    unpruned_children: BTreeMap<usize, BTreeSet<usize>>,
 }
 
 impl StatementEntry {
@@ -63,6 +67,18 @@ impl StatementEntry {
 
     fn reads_table(&self, table: Oid) -> bool {
         self.plans().flat_map(range_table_relations).any(|named| named == table)
+    }
+
+    /// Returns the nodes that the statement may still run. A partition's scan is left out only once it has been pruned.
+    fn unpruned_nodes(&self) -> impl Iterator<Item = &PlanNode> {
+        let mut pruned = Vec::new();
+        for (node, kept) in &self.unpruned_children {
+            let all = children(&self.plan.nodes[*node].kind).into_iter().enumerate();
+            pruned.extend(all.filter(|(at, _)| !kept.contains(at)).map(|(_, child)| child));
+        }
+        let own = self.plan.nodes.iter().zip(self.plan.subtree_node_mask(pruned));
+        let of_rules = self.plan.rule_plans().iter().flat_map(|plan| &plan.nodes);
+        own.filter_map(|(node, is_pruned)| (!is_pruned).then_some(node)).chain(of_rules)
     }
 
     fn writes_table(&self, table: Oid) -> bool {
@@ -190,6 +206,7 @@ impl Transaction<'_> {
             changes_rows,
             target_table: None,
             narrowed_default_partitions: Vec::new(),
+            unpruned_children: BTreeMap::new(),
         });
         drop(statements);
         StatementRegistration {
@@ -267,19 +284,42 @@ impl Transaction<'_> {
 
     /// Whether a table is being written by a running statement, or by a command that called the current function.
     pub fn is_writing_table(self, table: Oid) -> bool {
-        let depth = self.state.call_depth.get();
-        self.state.tables_in_maintenance.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
+        self.tables_of_calling_commands().contains(&table)
             || self.state.running_statements.lock().entries.iter().any(|entry| entry.writes_table(table))
+    }
+
+    /// Returns the tables that are in use by the commands that have called the current function.
+    fn tables_of_calling_commands(self) -> BTreeSet<Oid> {
+        let depth = self.state.call_depth.get();
+        let maintained = self.state.tables_in_maintenance.borrow();
+        let statements = self.state.running_statements.lock();
+        let all = maintained.iter().chain(&statements.tables_under_command);
+        all.filter(|(_, outer)| *outer < depth).map(|(table, _)| *table).collect()
+    }
+
+    /// Calls `scan`, which passes a table's rows to expressions. The functions in those cannot run DDL on the table.
+    pub fn with_table_in_use<T>(self, table: Oid, scan: impl FnOnce() -> T) -> T {
+        self.state.running_statements.lock().tables_under_command.push((table, self.state.call_depth.get()));
+        let result = scan();
+        self.state.running_statements.lock().tables_under_command.pop();
+        result
+    }
+
+    /// Records which children an Append of a running plan has kept, after pruning by values that no row changes.
+    pub(crate) fn record_unpruned_children(self, plan: &Plan, node: NodeId, kept: &[usize]) {
+        let mut statements = self.state.running_statements.lock();
+        let entry = statements.entries.iter_mut().rfind(|entry| std::ptr::eq(&*entry.plan, plan));
+        if let Some(entry) = entry.filter(|entry| entry.owner == StatementCallerKind::Nested) {
+            entry.unpruned_children.entry(node.index()).or_default().extend(kept);
+        }
     }
 
     /// Returns the tables and indexes that running statements scan, and the tables that they change.
     pub fn relations_in_use(self) -> BTreeSet<Oid> {
+        let mut used = self.tables_of_calling_commands();
         let statements = self.state.running_statements.lock();
-        let mut used: BTreeSet<Oid> =
-            statements.entries.iter().filter_map(|entry| entry.target_table).collect();
-        for node in
-            statements.entries.iter().flat_map(StatementEntry::plans).flat_map(nodes_not_subject_to_pruning)
-        {
+        used.extend(statements.entries.iter().filter_map(|entry| entry.target_table));
+        for node in statements.entries.iter().flat_map(StatementEntry::unpruned_nodes) {
             match &node.kind {
                 NodeKind::SeqScan(node) => used.extend([node.scan.relid]),
                 NodeKind::ForeignScan(node) => used.extend(node.relids.iter().copied()),
@@ -291,6 +331,14 @@ impl Transaction<'_> {
             }
         }
         used
+    }
+
+    /// Whether a statement that runs this plan would survive a rollback of the current subtransaction.
+    pub fn may_outlive_subtransaction(self, plan: &Plan) -> bool {
+        let depth = self.subtransaction_depth();
+        let statements = self.state.running_statements.lock();
+        let outer = statements.entries.iter().filter(|entry| entry.subtransaction_level < depth);
+        outer.flat_map(StatementEntry::plans).any(|running| std::ptr::eq(running, plan))
     }
 
     /// Records, in each running statement, that a new partition has shrunk the range of values of these default
@@ -331,23 +379,5 @@ pub(crate) fn written_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
         NodeKind::ModifyTable(modify) => Some(modify),
         _ => None,
     });
-    changes.flat_map(|modify| {
-        let children =
-            modify.target_tree.iter().flat_map(|tree| &tree.tables).map(|member| member.modify_node.relid);
-        let leaves = modify.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| leaf.node.relid);
-        children.chain(leaves).chain([modify.relid])
-    })
-}
-
-/// Returns a plan's nodes, except scans of partitions that are subject to run-time pruning. Most such partitions are
-/// never opened.
-fn nodes_not_subject_to_pruning(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
-    let prunes = |node: &&PlanNode| match &node.kind {
-        NodeKind::Append { pruning, .. } => pruning.is_some(),
-        NodeKind::MergeAppend(merge) => merge.pruning.is_some(),
-        _ => false,
-    };
-    let is_prunable = plan
-        .subtree_node_mask(plan.nodes.iter().filter(prunes).flat_map(|node| children(&node.kind)).collect());
-    plan.nodes.iter().zip(is_prunable).filter_map(|(node, is_prunable)| (!is_prunable).then_some(node))
+    changes.flat_map(|modify| modify.with_member_tables().map(|table| table.relid))
 }

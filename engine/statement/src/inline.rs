@@ -146,9 +146,10 @@ impl<'a, 'e> Inliner<'a, 'e> {
     /// Returns the function body that may replace a call. The body is analyzed even if inlining is disabled, to find
     /// the tables that it reads.
     fn replacement_body(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
-        Ok(self
-            .analyze_body(call, columns)?
-            .filter(|_| self.env.tx.planner_settings().rewrites.contains(Rewrite::FunctionInlining)))
+        Ok(self.analyze_body(call, columns)?.filter(|_| {
+            let rewrites = self.env.tx.planner_settings().rewrites;
+            rewrites.permit(Rewrite::FunctionInlining, redoubt_plan::metadata::RowUse::Rechecked).is_some()
+        }))
     }
 
     fn inline_scalar_call(&mut self, node: &mut Expr) -> PgResult<()> {

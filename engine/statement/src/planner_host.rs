@@ -42,8 +42,14 @@ impl PlannerHost for StatementScope<'_> {
     }
 
     fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String> {
-        let (read, mut first) =
-            (ForeignScanRequest { relid, user, statement: Some(statement), modifying_command: None }, None);
+        let read = ForeignScanRequest {
+            plan: None,
+            relid,
+            user,
+            statement: Some(statement),
+            modifying_command: None,
+        };
+        let mut first = None;
         redoubt_exec::SessionInterface::read_foreign_rows(self, &read, &mut None, &mut |row| {
             if let (None, [value]) = (&first, row) {
                 first = Some(value.as_str()?.to_owned());

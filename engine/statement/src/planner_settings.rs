@@ -26,7 +26,7 @@ const REWRITE_PARAMETERS: &[(Rewrite, Parameter)] = &[
     (Rewrite::PlaceholderVars, Parameter::EnablePlaceholders),
     (Rewrite::RangeBounds, Parameter::EnableRangeBounds),
     (Rewrite::RowFolding, Parameter::EnableRowFolding),
-    (Rewrite::RowListsToJoins, Parameter::EnableRowListJoins),
+    (Rewrite::RowListsToSubqueries, Parameter::EnableRowListJoins),
     (Rewrite::SublinkJoins, Parameter::EnableSublinkJoins),
     (Rewrite::SubqueryPushdown, Parameter::EnableSubqueryPushdown),
     (Rewrite::ValuesPullup, Parameter::EnableValuesPullup),

@@ -143,14 +143,7 @@ impl Transaction<'_> {
         if writes_only_temp_tables(&StatementScope::current(self)?, plan)? {
             return Ok(());
         }
-        let verb = match plan.command {
-            CommandType::Insert => "INSERT",
-            CommandType::Update => "UPDATE",
-            CommandType::Delete => "DELETE",
-            CommandType::Merge => "MERGE",
-            CommandType::Select => "SELECT FOR UPDATE",
-        };
-        let message = format!("cannot execute {verb} in a read-only transaction");
+        let message = format!("cannot execute {} in a read-only transaction", plan.statement_name());
         Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message))
     }
 

@@ -34,6 +34,8 @@ pub struct TriggerState {
     pub(crate) last_table: RefCell<Option<(Lsn, Arc<Relation>)>>,
     /// The nesting depth of running trigger functions.
     pub trigger_depth: Cell<i32>,
+    /// Whether a subscription is applying a changed row. That fires no rules or statement triggers.
+    pub is_applying_replicated_row: Cell<bool>,
     /// The events that are deferred until the end of the transaction.
     pub deferred_events: RefCell<DeferredEvents>,
     /// The event for which event triggers are running, and the rows that a function such as
@@ -53,6 +55,7 @@ impl TriggerState {
             cached_write_info: _,
             last_table: _,
             trigger_depth: _,
+            is_applying_replicated_row: _,
             current_ddl_event: _,
         } = self;
         if deferred_events.borrow().is_empty() { Ok(()) } else { Err("deferred triggers") }
@@ -64,6 +67,8 @@ pub struct TriggerData<'a> {
     /// The statement scope for the trigger call. It sees the current catalogs, but its snapshot and search path may be
     /// older.
     pub scope: &'a StatementScope<'a>,
+    /// The snapshot of the statement that fires the trigger, which a function that is not VOLATILE reads with.
+    pub snapshot: &'a redoubt_txn::Snapshot,
     /// The `pg_trigger` row of the trigger that fired.
     pub trigger: &'a PgTrigger,
     /// The table that the trigger is on.
@@ -105,18 +110,26 @@ impl TriggerData<'_> {
 }
 
 impl Transaction<'_> {
+    /// Whether the current statement applies a row that a subscription has received. The statements of its row triggers
+    /// do not.
+    pub(crate) fn applies_replicated_row(self) -> bool {
+        self.state.triggers.is_applying_replicated_row.get() && self.state.call_depth.get() == 0
+    }
+
     /// Fires a statement-level trigger.
     ///
     /// # Errors
     /// Returns any error from the trigger function.
     pub fn fire_trigger(self, fired: &TriggerFiring<'_>) -> PgResult<()> {
-        self.fire_trigger_in_scope(&StatementScope::current(self)?, fired, None).map(drop)
+        let scope = StatementScope::current(self)?;
+        self.fire_trigger_in_scope(&scope, &scope.snapshot, fired, None).map(drop)
     }
 
     /// Implements [`SessionInterface::fire_trigger`] in a scope that sees the current catalogs.
     pub(crate) fn fire_trigger_in_scope(
         self,
         scope: &StatementScope<'_>,
+        snapshot: &redoubt_txn::Snapshot,
         fired: &TriggerFiring<'_>,
         new: Option<Vec<Datum>>,
     ) -> PgResult<Option<Vec<Datum>>> {
@@ -146,6 +159,7 @@ impl Transaction<'_> {
         }
         let occasion = TriggerData {
             scope,
+            snapshot,
             trigger,
             table: &table,
             event: fired.event,

@@ -28,6 +28,10 @@ macro_rules! behaviors {
 
 behaviors! {
     16 {
+        /// The whole row of an aliased join is NULL where an outer join finds no match, and not a row of NULLs.
+        UnmatchedJoinRowIsNull,
+        /// MERGE and ON CONFLICT DO UPDATE keep a generated column whose inputs they do not assign, as UPDATE does.
+        UpsertsKeepGeneratedColumns,
         /// The hint for an unknown option of a foreign object suggests the closest valid option.
         NearestOptionHint,
         /// A cast records a dependency on the binary-coercible casts that its function relies on.
@@ -260,6 +264,8 @@ behaviors! {
         /// A grouping key in GROUPING SETS stays distinct from other expressions, even from one that equals or contains
         /// it.
         OpaqueGroupingKeys,
+        /// `x IN (VALUES (1), (2))` is a filter and not a join, so a recheck tests all of its values.
+        ValuesListsAreArrays,
         /// A condition that compares a `citext` grouping key as `text` is evaluated after the grouping.
         CastKeysKeepGroups,
         /// The collation provider `builtin` exists, and more operations support nondeterministic collations.

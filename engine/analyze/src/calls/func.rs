@@ -146,7 +146,7 @@ impl Analyzer<'_> {
     fn try_call_as_field(&mut self, call: &ast::FuncCall, arg: Expr) -> PgResult<Option<Expr>> {
         let plain =
             call.name.parts.len() == 1 && call.over.is_none() && call.filter.is_none() && !call.distinct;
-        let composite = matches!(self.type_info(arg.ty().type_oid)?.typtype, 'c');
+        let composite = arg.ty().type_oid == types::RECORD || self.is_composite(arg.ty().type_oid)?;
         if !plain || !composite {
             return Ok(None);
         }
@@ -265,7 +265,8 @@ impl Analyzer<'_> {
                 found => found,
             },
         };
-        let Some(target) = found.map(|found| found.oid) else { return Ok(None) };
+        // A call is never a cast to a row type, or a table would hide the functions that have its name.
+        let Some(target) = found.filter(|ty| ty.typrelid == 0).map(|ty| ty.oid) else { return Ok(None) };
         if source == types::UNKNOWN {
             return Ok(Some(target));
         }

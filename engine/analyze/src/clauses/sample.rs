@@ -36,11 +36,14 @@ impl Analyzer<'_> {
                 format!("tablesample method {} requires 1 argument, not {}", method.name(), raw.args.len());
             return Err(PgError::new(code::INVALID_TABLESAMPLE_ARGUMENT, message).at(Some(raw.pos)));
         };
-        let counts_rows = matches!(method, SampleMethod::SystemRows(_));
-        let size_type = if counts_rows { types::INT8 } else { types::FLOAT4 };
+        let size_type = match method {
+            SampleMethod::Bernoulli | SampleMethod::System => types::FLOAT4,
+            SampleMethod::SystemRows(_) => types::INT8,
+            SampleMethod::SystemTime(_) => types::FLOAT8,
+        };
         let mut args = vec![self.transform_sample_argument(size, size_type, "TABLESAMPLE")?];
         if let Some(seed) = &raw.repeatable {
-            if counts_rows {
+            if method.handler().is_some() {
                 let message = format!("tablesample method {name} does not support REPEATABLE");
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(raw.method.pos())));
             }
@@ -56,10 +59,13 @@ impl Analyzer<'_> {
             None => self.search_path.to_vec(),
         };
         let named = self.catalog.procs_by_name(&name.last_part().name)?;
-        let handler = named.iter().find(|row| {
-            path.contains(&row.pronamespace) && &*row.prosrc == "tsm_system_rows:system_rows(internal)"
+        let mut visible = named.iter().filter(|row| path.contains(&row.pronamespace));
+        let method = visible.find_map(|row| match &*row.prosrc {
+            "tsm_system_rows:system_rows(internal)" => Some(SampleMethod::SystemRows(row.oid)),
+            "tsm_system_time:system_time(internal)" => Some(SampleMethod::SystemTime(row.oid)),
+            _ => None,
         });
-        handler.map(|row| SampleMethod::SystemRows(row.oid)).ok_or_else(|| {
+        method.ok_or_else(|| {
             let message = format!("tablesample method {} does not exist", name.last_part().name);
             PgError::new(code::UNDEFINED_OBJECT, message).at(Some(name.pos()))
         })

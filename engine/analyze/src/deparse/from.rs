@@ -239,9 +239,9 @@ impl Printer<'_> {
 
     fn print_sample(&mut self, sample: &TableSample) -> PgResult<()> {
         self.print_text(" TABLESAMPLE ");
-        let name = match sample.method {
-            SampleMethod::SystemRows(handler) => self.proc_name(&*self.require_proc(handler)?)?,
-            built_in => built_in.name().into(),
+        let name = match sample.method.handler() {
+            Some(handler) => self.proc_name(&*self.require_proc(handler)?)?,
+            None => sample.method.name().into(),
         };
         self.print_text(&name);
         for (word, arg) in [" (", " REPEATABLE ("].into_iter().zip(&sample.args) {

@@ -2,7 +2,7 @@
 //! (PostgreSQL's cookDefault, cookConstraint and transformIndexStmt).
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::properties::{is_valid_in_new_definition, is_valid_stored_expr};
+use crate::properties::is_valid_in_new_definition;
 use crate::query::{CallForm, ColumnType, Expr, Position, RteKind, Var};
 use crate::statements::statement::AnalyzeContext;
 use crate::types::coerce::CoercionContext;
@@ -232,11 +232,6 @@ pub fn analyze_generated(
         )?;
     }
     Ok(expr)
-}
-
-/// Whether a generation expression is immutable except for the cast to its column's type.
-pub fn is_mutable_only_by_final_cast(expr: &Expr) -> bool {
-    !is_valid_stored_expr(expr) && is_valid_stored_expr(&strip_implicit_casts(expr.clone()))
 }
 
 /// Analyzes a CHECK constraint of a table.

@@ -41,7 +41,7 @@ impl Analyzer<'_> {
             Some((array, element, typmod)) => {
                 (array, element, if multidim { array } else { element }, typmod)
             }
-            None => self.infer_array_types(&analyzed, position)?,
+            None => self.infer_array_types(&analyzed, multidim, position)?,
         };
         if matches!(array_type, types::OIDVECTOR | types::INT2VECTOR) && (multidim || analyzed.is_empty()) {
             let message = format!("array is not a valid {}", self.type_name(array_type)?);
@@ -85,6 +85,7 @@ impl Analyzer<'_> {
     fn infer_array_types(
         &self,
         elements: &[(Expr, usize)],
+        multidim: bool,
         position: usize,
     ) -> PgResult<(Oid, Oid, Oid, i32)> {
         if elements.is_empty() {
@@ -94,7 +95,10 @@ impl Analyzer<'_> {
         }
         let with_positions: Vec<(&Expr, usize)> = elements.iter().map(|(expr, at)| (expr, *at)).collect();
         let common = self.select_common_type(&with_positions, "ARRAY")?;
-        if self.type_info(common)?.is_array() && !matches!(common, types::OIDVECTOR | types::INT2VECTOR) {
+        if multidim
+            && self.type_info(common)?.is_array()
+            && !matches!(common, types::OIDVECTOR | types::INT2VECTOR)
+        {
             let element = self.type_info(common)?.elem;
             return Ok((common, element, common, -1));
         }

@@ -168,7 +168,7 @@ enums! { StoredNode for
     ReturningRelation { Old, New, MergeAction }
     MatchKind { Matched, NotMatchedBySource, NotMatchedByTarget }
     MergeCommand { Nothing, Insert, Update, Delete }
-    SampleMethod { Bernoulli, System, SystemRows(handler) }
+    SampleMethod { Bernoulli, System, SystemRows(handler), SystemTime(handler) }
     FromItem { Rte(rt), Join { kind, left, right, quals, rt, using } }
     JoinKind { Inner, Left, Right, Full }
     Distinct { All(keys), On(keys) }

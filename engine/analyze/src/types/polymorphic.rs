@@ -146,7 +146,7 @@ impl Analyzer<'_> {
             found.compatible_type = self.common_type_from_oids(&found.anycompatible_arg_types)?;
         }
         if declared.contains(&types::ANYCOMPATIBLENONARRAY)
-            && self.type_info(found.compatible_type)?.is_array()
+            && self.is_array_or_domain_over_array(found.compatible_type)?
         {
             let name = self.type_name(found.compatible_type)?;
             return Err(mismatch_error(format!(
@@ -292,12 +292,16 @@ impl Analyzer<'_> {
         )))
     }
 
+    fn is_array_or_domain_over_array(&self, type_oid: Oid) -> PgResult<bool> {
+        Ok(self.type_info(self.catalog.base_type(type_oid, -1)?.0)?.is_array())
+    }
+
     fn check_nonarray_and_enum(&self, found: &PolymorphicTypes, declared: &[Oid]) -> PgResult<()> {
         if found.element == 0 {
             return Ok(());
         }
         let info = self.type_info(found.element)?;
-        if declared.contains(&types::ANYNONARRAY) && info.is_array() {
+        if declared.contains(&types::ANYNONARRAY) && self.is_array_or_domain_over_array(found.element)? {
             return Err(mismatch_error(format!(
                 "type matched to anynonarray is an array type: {}",
                 self.type_name(found.element)?

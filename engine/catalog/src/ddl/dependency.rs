@@ -59,6 +59,24 @@ impl Ddl<'_> {
         Ok(())
     }
 
+    /// Records that a partitioned table compares its keys by this function, even if the function is pinned. See
+    /// [`crate::CatalogView::has_routing_function`].
+    ///
+    /// # Errors
+    /// Fails if a catalog page cannot be written.
+    pub fn record_routing_function(&self, table: Oid, function: Oid) -> PgResult<()> {
+        self.insert(&PgDepend {
+            classid: class::RELATION,
+            objid: table,
+            objsubid: 0,
+            refclassid: class::PROC,
+            refobjid: function,
+            refobjsubid: 0,
+            deptype: DependencyKind::Normal.deptype_code(),
+        })?;
+        Ok(())
+    }
+
     /// Locks a referenced object against being dropped, and fails if it was dropped concurrently. A DROP cannot see
     /// dependencies recorded by uncommitted transactions, so either the DROP or this transaction must wait for the
     /// other.

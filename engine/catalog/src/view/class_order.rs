@@ -1,9 +1,10 @@
 //! How the order of a user's operator class relates to the built-in order of its type.
 
 use super::{BTREE, CatalogView};
-use crate::rows::PgAmop;
+use crate::ddl::class;
+use crate::rows::{PgAmop, PgDepend};
 use redoubt_error::PgResult;
-use redoubt_functions::Oid;
+use redoubt_functions::{Datum, Oid};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
@@ -60,6 +61,16 @@ impl CatalogView<'_> {
         let function = self.family_proc(family, type_oid, type_oid, 1)?;
         Ok((function != 0 && !self.family_uses_builtin_support_fn(BTREE, family, type_oid)?)
             .then_some(function))
+    }
+
+    /// Whether a partitioned table was created to compare its keys by this function.
+    ///
+    /// # Errors
+    /// Fails if a catalog page cannot be read.
+    pub fn has_routing_function(&self, table: Oid, function: Oid) -> PgResult<bool> {
+        let key = [class::RELATION, table].map(Datum::Oid);
+        let rows: Vec<PgDepend> = self.probe(crate::index_oids::DEPEND_DEPENDER, &key)?;
+        Ok(rows.iter().any(|row| (row.refclassid, row.refobjid) == (class::PROC, function)))
     }
 
     /// For a user-defined B-tree operator family that has its own comparison function, derives the sort order from the

@@ -6,20 +6,20 @@ use crate::remote::{ConnectionInfo, RemoteConnection, RemoteResult, RowCallback}
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgForeignServer, PgUserMapping};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::RemoteCursor;
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Isolation;
 use std::cell::{Cell, RefCell};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// One session's connections to other servers, for `postgres_fdw` and `dblink`.
 #[derive(Default)]
 pub struct RemoteConnections {
+    /// The connections of `postgres_fdw`. The one that ran the latest statement is last.
     fdw_connections: RefCell<Vec<FdwConnection>>,
     cursor_counter: Cell<u64>,
-    /// The number of the first cursor opened since the last remote rollback.
-    first_cursor_since_rollback: Cell<u64>,
     /// The `dblink` connections, which are independent of local transactions.
     pub dblink_connections: crate::dblink::DblinkConnections,
 }
@@ -33,6 +33,16 @@ struct FdwConnection {
     /// the local transaction then cannot commit.
     remote: Option<RemoteConnection>,
     /// The remote nesting depth: 0 outside a transaction, 1 inside one, plus one for each savepoint.
+    transaction_depth: usize,
+    cursors: Vec<OpenCursor>,
+}
+
+/// A cursor that exists on the remote server.
+struct OpenCursor {
+    number: u64,
+    /// The scan's hold on the cursor. Once it is gone, the connection's next statement closes the cursor.
+    scan: Weak<u64>,
+    /// The remote nesting depth of the subtransaction whose rollback closes the cursor.
     transaction_depth: usize,
 }
 
@@ -48,12 +58,7 @@ impl RemoteConnections {
     /// # Errors
     /// Returns the reason why the session cannot move.
     pub fn check_session_may_move(&self) -> Result<(), &'static str> {
-        let RemoteConnections {
-            dblink_connections,
-            fdw_connections: _,
-            cursor_counter: _,
-            first_cursor_since_rollback: _,
-        } = self;
+        let RemoteConnections { dblink_connections, fdw_connections: _, cursor_counter: _ } = self;
         if dblink_connections.is_empty() { Ok(()) } else { Err("dblink connection") }
     }
 
@@ -66,6 +71,7 @@ impl RemoteConnections {
                 return Err(connection.connection_lost_error());
             }
             connection.transaction_depth = 0;
+            connection.cursors.clear();
         }
         all.retain(FdwConnection::should_keep_open);
         Ok(())
@@ -83,9 +89,11 @@ impl RemoteConnections {
             };
             connection.remote.take_if(|remote| remote.cancel_query_and_run_cleanup(&sql).is_err());
             connection.transaction_depth = level;
-            if !commits {
-                self.first_cursor_since_rollback.set(self.cursor_counter.get());
-            }
+            connection.cursors.retain_mut(|cursor| {
+                let survives = level > 0 && commits || cursor.transaction_depth <= level;
+                cursor.transaction_depth = cursor.transaction_depth.min(level);
+                survives
+            });
         }
         all.retain(FdwConnection::should_keep_open);
     }
@@ -153,13 +161,20 @@ impl RemoteConnections {
         Ok(closed > 0)
     }
 
-    /// Whether an unfinished cursor is known to be open. Returns false if a rollback to a savepoint may have closed it.
-    pub(super) fn is_cursor_known_open(&self, cursor: u64) -> bool {
-        cursor >= self.first_cursor_since_rollback.get()
+    pub(super) fn new_cursor(&self) -> RemoteCursor {
+        Arc::new(self.cursor_counter.replace(self.cursor_counter.get() + 1))
     }
 
-    pub(super) fn next_cursor_number(&self) -> u64 {
-        self.cursor_counter.replace(self.cursor_counter.get() + 1)
+    /// Records that the latest remote statement has declared a cursor.
+    pub(super) fn record_declared_cursor(&self, cursor: &RemoteCursor) {
+        if let Some(connection) = self.fdw_connections.borrow_mut().last_mut() {
+            let transaction_depth = connection.transaction_depth;
+            connection.cursors.push(OpenCursor {
+                number: **cursor,
+                scan: Arc::downgrade(cursor),
+                transaction_depth,
+            });
+        }
     }
 
     /// Runs a remote statement under the user mapping of `user`, where 0 means the current user. `each` must not run
@@ -201,6 +216,7 @@ impl RemoteConnections {
                     info,
                     remote,
                     transaction_depth: 1,
+                    cursors: Vec::new(),
                 }
             }
         };
@@ -215,6 +231,7 @@ impl RemoteConnections {
             connection.transaction_depth += 1;
             connection.query(&format!("SAVEPOINT s{level}"), None)?;
         }
+        connection.close_unused_cursors()?;
         connection.query(sql, each)
     }
 }
@@ -226,6 +243,13 @@ impl FdwConnection {
         self.remote()?.query_with_callback(sql, each).map_err(|error| {
             error.context(format!("remote SQL command {verb} on server \"{}\"", self.server_name))
         })
+    }
+
+    /// Closes the cursors whose scans have ended, so that they hold neither memory nor their tables.
+    fn close_unused_cursors(&mut self) -> PgResult<()> {
+        let unused = self.cursors.extract_if(.., |cursor| cursor.scan.strong_count() == 0);
+        let sql = String::from_iter(unused.map(|cursor| format!("CLOSE c{}; ", cursor.number)));
+        if sql.is_empty() { Ok(()) } else { self.query(&sql, None).map(drop) }
     }
 
     fn remote(&mut self) -> PgResult<&mut RemoteConnection> {

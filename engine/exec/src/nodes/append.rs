@@ -41,9 +41,17 @@ impl AppendChildren {
     }
 
     /// Applies run-time pruning and rescans the remaining children. Called before a scan's first row.
-    pub(super) fn prune<'a>(&mut self, x: &mut Exec<'a>, pruning: Option<&'a Pruning>) -> PgResult<()> {
+    pub(super) fn prune<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        id: NodeId,
+        pruning: Option<&'a Pruning>,
+    ) -> PgResult<()> {
         let Some(pruning) = pruning else { return Ok(()) };
         self.unpruned_indices = x.unpruned_children(pruning)?;
+        if !pruning.depends_on_rows() {
+            x.ctx.storage.session_interface.record_unpruned_children(x.plan, id, &self.unpruned_indices);
+        }
         let changed = self.changed_slots.get_or_insert_default();
         self.unpruned_indices.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
@@ -102,7 +110,7 @@ impl Node for AppendState {
             else {
                 unreachable!()
             };
-            self.children.prune(x, pruning.as_deref())?;
+            self.children.prune(x, self.id, pruning.as_deref())?;
         }
         let current = self.current_child.get_or_insert(0);
         while let Some(&at) = self.children.unpruned_indices.get(*current) {

@@ -2,7 +2,7 @@
 //! store, unless the remote query's parameters may have changed.
 
 use crate::exec::Exec;
-use crate::foreign::{ForeignScanProgress, ForeignScanRequest, permission_for_range};
+use crate::foreign::{ForeignScanProgress, ForeignScanRequest, RemoteCursor, permission_for_range};
 use crate::node::Node;
 use crate::spill::tuple_store::TupleStore;
 use crate::table::whole_row_value;
@@ -22,8 +22,7 @@ pub(crate) struct ForeignScanState {
     id: NodeId,
     /// The rows fetched so far, or `None` before the scan starts. Rows of a remote query are stored as text.
     rows: Option<TupleStore>,
-    /// The ID of the wrapper's open cursor.
-    cursor_id: Option<u64>,
+    cursor: Option<RemoteCursor>,
     progress: ForeignScanProgress,
     next_row: usize,
 }
@@ -33,7 +32,7 @@ impl ForeignScanState {
         ForeignScanState {
             id,
             rows: None,
-            cursor_id: None,
+            cursor: None,
             progress: ForeignScanProgress::MayHaveMoreRows,
             next_row: 0,
         }
@@ -62,10 +61,16 @@ impl ForeignScanState {
             None => desc.len(),
         };
         let user = permission.map_or(0, |permission| permission.check_as_user);
-        let read = ForeignScanRequest { relid, user, statement, modifying_command: node.modifying_command };
+        let read = ForeignScanRequest {
+            plan: Some(x.plan),
+            relid,
+            user,
+            statement,
+            modifying_command: node.modifying_command,
+        };
         let rows = self.rows.get_or_insert_with(|| TupleStore::new(&ctx.storage.work_limits, width));
         self.progress =
-            ctx.storage.session_interface.read_foreign_rows(&read, &mut self.cursor_id, &mut |row| {
+            ctx.storage.session_interface.read_foreign_rows(&read, &mut self.cursor, &mut |row| {
                 ctx.check_for_interrupts()?;
                 if row.len() != width {
                     return Err(PgError::new(
@@ -151,12 +156,7 @@ fn bind_parameters<'a>(
         x.run(&value.program)?;
         values.push((x.get(value.slot).clone(), expr.ty().type_oid));
     }
-    Ok(RemoteStatement {
-        sql_fragments: &query.sql_fragments,
-        values,
-        uses_cursor,
-        is_unordered_single_table_scan: query.is_plain_scan,
-    })
+    Ok(RemoteStatement { sql_fragments: &query.sql_fragments, values, uses_cursor })
 }
 
 /// Converts the remote server's text to a value of the column's type.

@@ -57,7 +57,7 @@ impl Node for MergeAppendState {
         if !self.is_started {
             self.is_started = true;
             self.head_rows.clear();
-            self.children.prune(x, node.pruning.as_deref())?;
+            self.children.prune(x, self.id, node.pruning.as_deref())?;
             for at in 0..self.children.unpruned_indices.len() {
                 self.children.prefetch_children(x, at)?;
                 let row = self.fetch(x, node, at)?;

@@ -5,6 +5,7 @@ mod conflict;
 mod exclusion;
 mod foreign;
 mod formed_rows;
+mod generated;
 mod gin_batch;
 mod index_entries;
 mod insert;
@@ -283,6 +284,9 @@ impl Node for ModifyTableState {
             x.fire_before_statement(node)?;
             if let Some(kept) = &self.target {
                 kept.declare_files_written_by_statement(x, node);
+            }
+            if node.reads_whole_input_first {
+                self.child.read_all(x)?;
             }
         }
         let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();

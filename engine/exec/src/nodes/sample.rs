@@ -55,7 +55,7 @@ impl Sampler {
     pub(crate) fn includes(&self, tid: Tid) -> bool {
         let hash = match self.method {
             SampleMethod::Bernoulli => hash_words(&[tid.block, u32::from(tid.slot), self.seed]),
-            SampleMethod::System | SampleMethod::SystemRows(_) => hash_words(&[tid.block, self.seed]),
+            _ => hash_words(&[tid.block, self.seed]),
         };
         u64::from(hash) < self.hash_cutoff
     }

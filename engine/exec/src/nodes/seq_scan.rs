@@ -4,11 +4,10 @@ use crate::counters::NodeScanCounters;
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::nodes::sample::Sampler;
-use crate::nodes::sample_rows::SystemRowsSample;
+use crate::nodes::sample_rows::BlockSample;
 use crate::pushdown::{prefilter_conditions, pushdown_detail, pushdown_for_scan};
 use crate::table::{TableOidAndTid, TableReader};
 use redoubt_access::{Direction, HeapScan, Pushdown};
-use redoubt_analyze::query::SampleMethod;
 use redoubt_error::PgResult;
 use redoubt_plan::scan::{Sample, ScanColumns};
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
@@ -28,7 +27,7 @@ pub(crate) struct SeqScanState {
     /// The TABLESAMPLE state, once its arguments have been evaluated.
     sampler: Option<Sampler>,
     sample_seed: Option<u32>,
-    rows_sample: Option<Box<SystemRowsSample>>,
+    rows_sample: Option<Box<BlockSample>>,
     pushdown: Option<Pushdown>,
     /// The conditions that are tested on the stored bytes of rows before decoding, and an allowance of rows that may
     /// still pass them before the scan stops testing. Each rejected row raises the allowance by one.
@@ -105,11 +104,11 @@ impl SeqScanState {
     ) -> PgResult<bool> {
         let (reader, scan) = self.table.as_ref().zip(self.scan.as_mut()).expect("just opened");
         if self.sampler.is_none() {
-            if let SampleMethod::SystemRows(_) = sample.method {
+            if sample.method.handler().is_some() {
                 let rows = self
                     .rows_sample
-                    .get_or_insert_with(|| SystemRowsSample::new(reader.table.heap.nblocks()).into());
-                let found = rows.next(x, &sample.size, reader, columns)?;
+                    .get_or_insert_with(|| BlockSample::new(reader.table.heap.nblocks()).into());
+                let found = rows.next(x, sample, reader, columns)?;
                 self.counters.tuples_returned += u64::from(found);
                 return Ok(found);
             }

@@ -25,6 +25,8 @@ pub(super) enum JsonTypeCategory {
     Array,
     Composite,
     Extension(crate::extension::ToJsonFn),
+    /// A user-defined type with a cast to `json`, which calls the function with this OID.
+    Cast(crate::ScalarFn, Oid),
     /// Any other type, whose values become JSON strings.
     Text,
 }
@@ -53,13 +55,35 @@ pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(JsonTypeCate
                 }
                 Some(info) if info.typtype == 'c' => JsonTypeCategory::Composite,
                 Some(info) if info.category == 'A' && info.is_array() => JsonTypeCategory::Array,
-                info => info
-                    .and_then(|info| info.extension?.to_json)
-                    .map_or(JsonTypeCategory::Text, JsonTypeCategory::Extension),
+                _ if redoubt_version::is_built_in(oid) => JsonTypeCategory::Text,
+                info => match info.and_then(|info| info.extension?.to_json) {
+                    Some(to_json) => JsonTypeCategory::Extension(to_json),
+                    None => match env.json_cast(oid)? {
+                        Some((function, function_oid)) => JsonTypeCategory::Cast(function, function_oid),
+                        None => JsonTypeCategory::Text,
+                    },
+                },
             },
         };
     };
     Ok((category, oid))
+}
+
+/// Converts a value of the type `base` to `json` with the function of its cast.
+fn cast_to_json(
+    function: crate::ScalarFn,
+    function_oid: Oid,
+    value: &Datum,
+    base: Oid,
+    env: &dyn Env,
+) -> PgResult<Datum> {
+    let arg_types = [base];
+    let mut context = CallContext::new(env).with_types(&arg_types, types::JSON);
+    context.function_oid = function_oid;
+    match function(&context, std::slice::from_ref(value))? {
+        Datum::Null => Err(PgError::internal(format!("function {function_oid} returned NULL"))),
+        json => Ok(json),
+    }
 }
 
 /// Formats a date or timestamp in XML Schema's format, regardless of `DateStyle`.
@@ -153,6 +177,9 @@ pub(super) fn write_json(
         }
         JsonTypeCategory::Composite => write_row(&*value.as_record()?, env, lines, out)?,
         JsonTypeCategory::Extension(to_json) => out.push_str(&to_json(value, env)?),
+        JsonTypeCategory::Cast(function, oid) => {
+            out.push_str(cast_to_json(function, oid, value, base, env)?.as_str()?)
+        }
         JsonTypeCategory::Text => write_long_string(&io::output_text(value, type_oid, env)?, out)?,
     }
     crate::limits::check_and_reserve_string_growth(out.len())
@@ -226,6 +253,7 @@ pub(crate) fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<
         | JsonTypeCategory::Jsonb
         | JsonTypeCategory::Array
         | JsonTypeCategory::Composite
+        | JsonTypeCategory::Cast(..)
         | JsonTypeCategory::Extension(_) => Err(key_not_scalar_error()),
         JsonTypeCategory::Number => io::output_string(value, base, env),
         JsonTypeCategory::Text => io::output_string(value, type_oid, env),
@@ -277,6 +305,9 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
             Jsonb::object(members)
         }
         JsonTypeCategory::Extension(to_json) => Jsonb::from_text(&to_json(value, env)?),
+        JsonTypeCategory::Cast(function, oid) => {
+            Jsonb::from_text(cast_to_json(function, oid, value, base, env)?.as_str()?)
+        }
         JsonTypeCategory::Text => Jsonb::string(&*io::output_text(value, type_oid, env)?),
     }
 }

@@ -65,7 +65,11 @@ impl CatalogReader<'_> {
         Ok(order.map_or((column.opfamily, false), |order| (order.family, order.is_reversed)))
     }
 
-    pub(super) fn support_function(&self, oid: Oid) -> PgResult<SupportFunction> {
+    /// Returns the implementation of a function that is called by its OID, outside a plan.
+    ///
+    /// # Errors
+    /// `0A000` if the function is not implemented.
+    pub fn support_function(&self, oid: Oid) -> PgResult<SupportFunction> {
         let (symbol, _) = self.function_symbol(oid)?;
         let function = self.host.internal_function(&symbol).map(|function| (function, oid));
         function.ok_or_else(|| PgError::unsupported(format!("function {symbol}")))

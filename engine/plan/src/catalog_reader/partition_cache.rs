@@ -51,6 +51,7 @@ impl CatalogReader<'_> {
         };
         let facts = Arc::new(PartitionInfo {
             name: relation.name.clone(),
+            schema: self.schema_name(relation.namespace)?,
             desc: relation.desc.clone(),
             key: found.key,
             partitions: found.tables.iter().map(|table| super::tree::to_member_table(table)).collect(),

@@ -74,12 +74,11 @@ impl CatalogReader<'_> {
             };
             let class = self.view.opclass_by_oid(row.partclass[at])?;
             let class = class.ok_or_else(|| PgError::internal("a partition key has no operator class"))?;
-            let function = if row.partstrat == 'h' {
-                None
-            } else {
-                self.user_comparison_function(class.opcfamily, class.opcintype)?
-            };
             let (type_oid, collation) = (expr.ty().type_oid, row.partcollation[at]);
+            let function = match row.partstrat {
+                'h' => None,
+                _ => self.routing_function(table, &class, type_oid)?,
+            };
             columns.push(PartitionColumn {
                 user_defined_order: function.map(|function| UserDefinedOrder {
                     compare_function: function,
@@ -98,6 +97,24 @@ impl CatalogReader<'_> {
             });
         }
         Ok(PartitionKey { strategy: PartitionStrategy::from_partstrat(row.partstrat), columns })
+    }
+
+    /// Returns the function that compares a key column with the bounds, if the built-in order of values cannot. That
+    /// order does not recognize a domain over `bpchar` or `oidvector` inside an array or a row. A table from a volume
+    /// format up to 7 has no dependency on the function, and keeps the order by which its rows were routed.
+    fn routing_function(
+        &self,
+        table: &Relation,
+        class: &redoubt_catalog::rows::PgOpclass,
+        type_oid: Oid,
+    ) -> PgResult<Option<crate::metadata::SupportFunction>> {
+        if redoubt_functions::collation::nests_bpchar_or_oidvector_domain(self.env, type_oid)? {
+            let function = self.view.family_proc(class.opcfamily, class.opcintype, class.opcintype, 1)?;
+            if self.view.has_routing_function(table.oid, function)? {
+                return self.support_function(function).map(Some);
+            }
+        }
+        self.user_comparison_function(class.opcfamily, class.opcintype)
     }
 
     /// Returns the partitions of a table.

@@ -2,10 +2,7 @@
 
 use super::CatalogReader;
 use crate::metadata::TableWriteInfo;
-use redoubt_analyze::{
-    VirtualColumns, analyze_check, analyze_generated, expr_references, find_field_type_change,
-    is_mutable_only_by_final_cast,
-};
+use redoubt_analyze::{VirtualColumns, analyze_check, analyze_generated, find_field_type_change};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
@@ -22,7 +19,6 @@ impl CatalogReader<'_> {
             old_and_new_field_type: None,
             partition_constraint: self.partition_conditions(relation)?,
             generated_columns: Vec::new(),
-            mutable_generated_columns: Vec::new(),
             foreign_keys: Vec::new(),
             referenced_by: Vec::new(),
             triggers: relation
@@ -59,9 +55,6 @@ impl CatalogReader<'_> {
             })?;
             let raw = redoubt_sql::parse_expression(&default.expression)?;
             let expr = analyze_generated(&raw, attribute, &shape, self.analyze_context())?;
-            if !attribute.is_virtual() && is_mutable_only_by_final_cast(&expr) {
-                rules.mutable_generated_columns.push((attno, expr_references(&expr).columns));
-            }
             rules.generated_columns.push((attno, expr));
         }
         for constraint in relation.foreign_keys().filter(|row| row.conenforced) {

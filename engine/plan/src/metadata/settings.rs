@@ -1,5 +1,7 @@
 //! The session settings that affect the planner.
 
+use super::RewriteSet;
+
 /// The settings that steer planning, with PostgreSQL's names and defaults.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
@@ -62,54 +64,6 @@ pub struct PlannerSettings {
     pub index_scan_batch_rows: usize,
     /// The statement's hints. This is not a user setting.
     pub hints: Option<std::sync::Arc<crate::hints::Hints>>,
-}
-
-/// An optional transformation that does not change a query's result. Each has a setting `redoubt.enable_*`, whose
-/// description explains it.
-#[derive(Clone, Copy, Debug)]
-#[allow(missing_docs)]
-pub enum Rewrite {
-    AntiJoins,
-    BooleanFolding,
-    CrossTypeIndex,
-    DistinctLimit,
-    EmptyRelations,
-    FunctionInlining,
-    HashedExists,
-    JoinRemoval,
-    DeferredDetoast,
-    LateralPullup,
-    MinMax,
-    OrRestrictions,
-    OrderedAppend,
-    ParameterizedSubqueries,
-    PlaceholderVars,
-    RangeBounds,
-    RowFolding,
-    RowListsToJoins,
-    SublinkJoins,
-    SubqueryPushdown,
-    ValuesPullup,
-}
-
-/// The set of enabled rewrites.
-#[derive(Clone, Copy, Debug)]
-pub struct RewriteSet(u32);
-
-impl RewriteSet {
-    /// All rewrites, which is the default.
-    pub const ALL: RewriteSet = RewriteSet(u32::MAX);
-
-    /// Returns this set without one rewrite.
-    #[must_use]
-    pub fn without(self, rewrite: Rewrite) -> RewriteSet {
-        RewriteSet(self.0 & !(1 << rewrite as u32))
-    }
-
-    /// Whether a rewrite is enabled.
-    pub fn contains(self, rewrite: Rewrite) -> bool {
-        self.0 & (1 << rewrite as u32) != 0
-    }
 }
 
 /// The setting `constraint_exclusion`: which tables' constraints are compared with a query's conditions in order to

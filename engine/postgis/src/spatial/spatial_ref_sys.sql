@@ -11,6 +11,7 @@ GRANT SELECT ON spatial_ref_sys TO PUBLIC;
 SELECT pg_catalog.pg_extension_config_dump('spatial_ref_sys', @extschema@._postgis_dump_condition());
 
 -- PostGIS has fewer rows, so dumps and migrations insert SRIDs that are taken here. A built-in row gives way to them.
+-- The executor skips this trigger if the INSERT has ON CONFLICT, which then decides.
 CREATE FUNCTION _postgis_replace_built_in() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
     PERFORM FROM @extschema@.spatial_ref_sys

@@ -64,6 +64,10 @@ impl Machine<'_> {
                 (self.utility_cursor_query(utility, query.params(self))?, query.parameter_values(self))
             }
             None => match query.plan(self).map_err(|error| query.annotate_error(error))? {
+                BoundQuery { planned, .. } if planned.plan.has_derived_joins && planned.plan.read_only => {
+                    let planned = self.plan_for_current_of(&query.dml_statement()?, &query.params(self))?;
+                    (CursorQuery::Planned(planned), query.parameter_values(self))
+                }
                 BoundQuery { planned, values, .. } if changes_rows(&planned.plan) => (
                     CursorQuery::Modifying(planned, Box::new(query.dml_statement()?), query.params(self)),
                     values,
@@ -90,6 +94,16 @@ impl Machine<'_> {
                 self.caller.host.open_cursor(&name, planned, values, scroll, &text)
             }
         }
+    }
+
+    /// Plans a query as DECLARE does, without the rewrites that hide a table's row from WHERE CURRENT OF.
+    pub(super) fn plan_for_current_of(
+        &self,
+        query: &redoubt_sql::tree::DmlStatement,
+        params: &redoubt_analyze::Params,
+    ) -> PgResult<redoubt_statement::run::PlannedStatement> {
+        let tx = self.caller.tx;
+        tx.plan_for_row_fraction(query, params, tx.planner_settings().cursor_tuple_fraction)
     }
 
     pub fn close_cursor(&mut self, slot: Slot) -> PgResult<()> {

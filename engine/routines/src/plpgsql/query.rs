@@ -348,6 +348,9 @@ impl<'s> Machine<'s> {
                 planned if changes_rows(&planned.plan) => {
                     CursorQuery::Modifying(planned, Box::new(dml), params)
                 }
+                planned if planned.plan.has_derived_joins => {
+                    CursorQuery::Planned(self.plan_for_current_of(&dml, &params)?)
+                }
                 planned => CursorQuery::Planned(planned),
             },
             (_, None) => return Err(PgError::internal("a statement is either planned or a utility")),

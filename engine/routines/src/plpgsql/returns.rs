@@ -117,17 +117,42 @@ impl<'s> Machine<'s> {
         Ok(wanted)
     }
 
+    /// If the function returns a domain over a composite type, checks a query's columns against that type's, and returns
+    /// the type and its columns. Returns `None` if the query has one column of the domain itself.
+    fn composite_under_result_domain(&mut self, given: &TupleDesc) -> PgResult<Option<(Oid, TupleDesc)>> {
+        let ResultShape::Scalar(domain) = self.function.result_shape else { return Ok(None) };
+        if redoubt_version::is_built_in(domain)
+            || matches!(&given.attrs[..], [only] if only.type_oid == domain)
+        {
+            return Ok(None);
+        }
+        let scope = self.cached_scope()?;
+        let base = scope.catalog().base_type(domain, -1)?.0;
+        if scope.catalog().require_type_info(base)?.typtype != 'c' {
+            return Ok(None);
+        }
+        let desc = scope.catalog().composite_desc(base)?;
+        check_columns(self, given, &desc, "structure of query does not match function result type")?;
+        Ok(Some((base, desc)))
+    }
+
     /// Appends a statement's rows to the function's result, and returns their number.
     fn append_stream_to_result(&mut self, mut rows: RowStream<'s>) -> PgResult<u64> {
         let (function, given) = (self.function, columns_to_desc(&rows.columns()));
-        let wanted = self.checked_result_type(&given).map_err(|error| rows.annotate_error(error))?;
+        let of_domain =
+            self.composite_under_result_domain(&given).map_err(|error| rows.annotate_error(error))?;
+        let domain_scope = of_domain.as_ref().map(|_| self.cached_scope()).transpose()?;
+        let wanted = match of_domain {
+            None => self.checked_result_type(&given).map_err(|error| rows.annotate_error(error))?,
+            composite => composite,
+        };
         let mut results = self
             .result_rows
             .take()
             .unwrap_or_else(|| Box::new(StoreWriter::new(self.caller.tx.work_limits())));
         let fetched = rows.fetch_all(self, &mut |row| {
             let result = match (&function.result_shape, &wanted) {
-                (ResultShape::Scalar(_), _) => row[0].clone(),
+                (ResultShape::Scalar(_), _) if domain_scope.is_none() => row[0].clone(),
                 (_, Some((type_oid, desc))) => {
                     let mut values = row.iter().cloned();
                     let field = |attribute: &Attribute| match attribute.dropped {
@@ -143,6 +168,9 @@ impl<'s> Machine<'s> {
                     fields: row.into(),
                 })),
             };
+            if let (Some(scope), ResultShape::Scalar(domain)) = (&domain_scope, &function.result_shape) {
+                redoubt_functions::Env::check_domain(&scope.env(), *domain, &result)?;
+            }
             results.push([result])
         });
         self.result_rows = Some(results);

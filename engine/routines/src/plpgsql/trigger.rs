@@ -74,7 +74,8 @@ fn run_trigger(
     env: &StatementEnv<'_>,
     trigger_data: &mut TriggerData<'_>,
 ) -> PgResult<Datum> {
-    let mut machine = Machine::new(caller, function, None, true);
+    let is_stable = function.proc_row.as_ref().is_some_and(|row| !row.is_volatile());
+    let mut machine = Machine::new(caller, function, is_stable.then(|| trigger_data.snapshot.clone()), true);
     machine.caller_env = Some(env);
     machine.pending_rows = trigger_data.pending_rows;
     if !trigger_data.transition_tables.is_empty() {

@@ -1,6 +1,6 @@
 //! The function behind the `pg_cursors` view.
 
-use super::ScrollMethod;
+use super::{Cursor, ScrollMethod};
 use crate::functions::{SrfTable, make_row, make_tuple_desc, rows_from_vec, session_srfs};
 use crate::session::Session;
 use redoubt_error::PgResult;
@@ -23,16 +23,21 @@ const COLUMNS: [(&str, Oid); 6] = [
 fn pg_cursor(session: &Session, _: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = make_tuple_desc(&COLUMNS);
     let cursors = session.cursors.borrow();
-    let rows = cursors.iter().map(|(name, cursor)| {
-        let fields = vec![
-            Datum::text(name.as_str()),
-            Datum::Text(cursor.text.clone()),
-            Datum::Bool(cursor.is_holdable),
-            Datum::Bool(cursor.is_binary),
-            Datum::Bool(cursor.scroll != ScrollMethod::Never),
-            Datum::TimestampTz(cursor.declared_at_us),
-        ];
-        make_row(&desc, fields)
-    });
-    Ok(rows_from_vec(rows.collect()))
+    let running = session.running_cursor_rows.borrow();
+    let rows = cursors.iter().map(|(name, cursor)| cursor.view_row(name)).chain(running.iter().cloned());
+    Ok(rows_from_vec(rows.map(|fields| make_row(&desc, fields.to_vec())).collect()))
+}
+
+impl Cursor {
+    /// Returns the cursor's row of `pg_cursors`.
+    pub(super) fn view_row(&self, name: &str) -> [Datum; 6] {
+        [
+            Datum::text(name),
+            Datum::Text(self.text.clone()),
+            Datum::Bool(self.is_holdable),
+            Datum::Bool(self.is_binary),
+            Datum::Bool(self.scroll != ScrollMethod::Never),
+            Datum::TimestampTz(self.declared_at_us),
+        ]
+    }
 }

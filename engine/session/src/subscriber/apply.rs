@@ -116,9 +116,11 @@ impl SubscriptionTableMap {
         let tx = session.tx();
         let run_as_owner = self.run_as_owner;
         let Some(target) = self.target_table(tx, message.u32()?, final_lsn)? else { return Ok(()) };
+        tx.state.triggers.is_applying_replicated_row.set(true);
         let changed = with_apply_role(tx, &target.relation, run_as_owner, || {
             target.apply_row_change(tx, action, message)
         });
+        tx.state.triggers.is_applying_replicated_row.set(false);
         let conflict = match (action, changed.as_ref().map_err(PgError::code)) {
             (b'I', Err(code::UNIQUE_VIOLATION)) => Conflict::InsertExists,
             (b'U', Err(code::UNIQUE_VIOLATION)) => Conflict::UpdateExists,

@@ -58,7 +58,8 @@ impl Cursor<'_> {
         };
         self.expect("as")?;
         let start = self.pos();
-        let kind = self.parse_dml_statement()?.into();
+        let dml = self.parse_dml_statement()?;
+        let kind = self.convert_select_into(dml, start);
         let statement =
             Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         Ok(UtilityStatement::Prepare { name, types, statement })

@@ -83,7 +83,7 @@ impl Cursor<'_> {
     }
 
     /// Converts SELECT INTO to the equivalent CREATE TABLE AS.
-    fn convert_select_into(&mut self, dml: DmlStatement, start: usize) -> StatementKind {
+    pub(super) fn convert_select_into(&mut self, dml: DmlStatement, start: usize) -> StatementKind {
         let DmlStatement::Select(mut query) = dml else { return dml.into() };
         match take_into(&mut query) {
             None => StatementKind::Query(query),

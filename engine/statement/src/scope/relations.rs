@@ -47,6 +47,15 @@ impl SessionInterface for StatementScope<'_> {
         self.initial_catalog().state().is_none()
     }
 
+    fn record_unpruned_children(
+        &self,
+        plan: &redoubt_plan::Plan,
+        node: redoubt_plan::NodeId,
+        kept: &[usize],
+    ) {
+        self.tx.record_unpruned_children(plan, node, kept);
+    }
+
     fn has_default_partition_shrunk(&self, partition: Oid) -> bool {
         self.tx.has_default_partition_shrunk(partition)
     }
@@ -102,7 +111,7 @@ impl SessionInterface for StatementScope<'_> {
     fn read_foreign_rows(
         &self,
         read: &ForeignScanRequest<'_>,
-        cursor: &mut Option<u64>,
+        cursor: &mut Option<redoubt_exec::RemoteCursor>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress> {
         if self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table") {
@@ -141,6 +150,9 @@ impl SessionInterface for StatementScope<'_> {
     }
 
     fn is_trigger_enabled(&self, trigger: &PgTrigger) -> bool {
+        if !trigger.is_row_level() && self.tx.applies_replicated_row() {
+            return false;
+        }
         trigger.tgenabled == 'A'
             || trigger.tgenabled == if self.is_replication_role_replica() { 'R' } else { 'O' }
     }
@@ -155,8 +167,10 @@ impl SessionInterface for StatementScope<'_> {
         new: Option<Vec<Datum>>,
     ) -> PgResult<Option<Vec<Datum>>> {
         match self.initial_catalog().version() {
-            Some(_) => self.tx.fire_trigger_in_scope(self, fired, new),
-            None => self.tx.fire_trigger_in_scope(&StatementScope::current(self.tx)?, fired, new),
+            Some(_) => self.tx.fire_trigger_in_scope(self, &self.snapshot, fired, new),
+            None => {
+                self.tx.fire_trigger_in_scope(&StatementScope::current(self.tx)?, &self.snapshot, fired, new)
+            }
         }
     }
 

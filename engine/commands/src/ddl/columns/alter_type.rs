@@ -38,7 +38,7 @@ pub(crate) struct TypeChanges {
 struct ColumnTypeChange {
     attnum: i16,
     new_column: NewColumn,
-    /// The expression that computes the new value; `None` for a generated column.
+    /// The expression that computes the new value; `None` for a virtual column.
     conversion: Option<Analyzed>,
 }
 
@@ -203,7 +203,7 @@ fn prepare_type_change(
     if relation.kind == 'f' && using.is_some() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", relation.name)));
     }
-    let conversion = match generated {
+    let conversion = match relation.desc.attrs[attnum as usize - 1].is_virtual() {
         true => None,
         // There are no rows to convert.
         false if matches!(relation.kind, 'f' | 'c') => {
@@ -218,7 +218,7 @@ fn prepare_type_change(
             let cast = with_analyze_context(&scope, |context| {
                 analyze_column_conversion(using, attnum, target, &shape, context)
             })?;
-            let cast = cast.ok_or_else(|| cannot_cast_error(name, using.is_some(), &shown))?;
+            let cast = cast.ok_or_else(|| cannot_cast_error(name, using.is_some(), generated, &shown))?;
             Some(virtual_columns(&scope, &relation)?.expand(cast))
         }
     };
@@ -372,7 +372,7 @@ fn store_new_type(
     Ok(())
 }
 
-fn cannot_cast_error(name: &Ident, using: bool, shown: &str) -> PgError {
+fn cannot_cast_error(name: &Ident, using: bool, generated: bool, shown: &str) -> PgError {
     let column = &name.name;
     if using {
         let message = format!(
@@ -382,6 +382,10 @@ fn cannot_cast_error(name: &Ident, using: bool, shown: &str) -> PgError {
             .hint("You might need to add an explicit cast.");
     }
     let message = format!("column \"{column}\" cannot be cast automatically to type {shown}");
+    // A generated column cannot have USING.
+    if generated {
+        return PgError::new(code::DATATYPE_MISMATCH, message);
+    }
     let hint = format!("You might need to specify \"USING {}::{shown}\".", quote_identifier(column));
     PgError::new(code::DATATYPE_MISMATCH, message).hint(hint)
 }

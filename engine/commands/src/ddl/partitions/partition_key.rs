@@ -9,6 +9,7 @@ use redoubt_catalog::rows::{PgOpclass, PgPartitionedTable};
 use redoubt_catalog::{BTREE, HASH, Relation, index_oids, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_functions::collation::nests_bpchar_or_oidvector_domain;
 use redoubt_plan::metadata::column_type;
 use redoubt_plan::partition::PartitionStrategy;
 use redoubt_sql::tree::{self as ast, IndexElement, PartitionSpec};
@@ -72,6 +73,11 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
         let opclass = resolve_opclass(&scope, method, element.opclass.as_ref(), part.ty.type_oid)
             .map_err(|error| with_partition_opclass_hint(error, method))?;
         objects.extend(comparison_function_address(&scope, &opclass)?);
+        if row.partstrat != 'h' && nests_bpchar_or_oidvector_domain(&scope.env(), part.ty.type_oid)? {
+            let function =
+                scope.catalog().family_proc(opclass.opcfamily, opclass.opcintype, opclass.opcintype, 1)?;
+            Ddl::new(scope.store(), &scope.search_path).record_routing_function(table, function)?;
+        }
         let collation = key_collation(&scope, element, part.ty)?;
         objects.push(ObjectAddress::new(class::OPCLASS, opclass.oid));
         objects.push(ObjectAddress::new(class::COLLATION, collation));

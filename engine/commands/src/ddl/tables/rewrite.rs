@@ -112,7 +112,9 @@ pub(crate) fn rewrite_rows(
     let relation = load_relation(tx, table)?;
     check_not_used_by_active_query(tx, &relation, "ALTER TABLE")?;
     tx.check_no_action_events(&relation, "ALTER TABLE")?;
-    redoubt_buffer::run_blocking(|| copy_rows_to_new_storage(tx, table, descs, versions, change))
+    tx.with_table_in_use(table, || {
+        redoubt_buffer::run_blocking(|| copy_rows_to_new_storage(tx, table, descs, versions, change))
+    })
 }
 
 fn copy_rows_to_new_storage(

@@ -132,7 +132,7 @@ impl BulkInsert {
                 {
                     continue;
                 }
-                x.run(&node.generated_columns_program)?;
+                super::generated::compute_generated(x, node)?;
                 x.check_row(node, &target.table.table)?;
                 form_tuple(desc, &x.detoasted_row(node, node.new_row)?, batch.next_tuple_buffer())?;
             }

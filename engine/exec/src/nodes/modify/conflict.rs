@@ -209,20 +209,20 @@ fn update_conflicting_row<'a>(
         let value = x.get(slot).clone();
         x.set(node.new_row.column_slot(attno as usize - 1), value);
     }
+    if !x.fire_before_row(node, TriggerEvent::Update, tid)? {
+        return Ok(Some(false));
+    }
+    super::generated::recompute_generated(x, node, old, &update.assigned_columns)?;
     update_locked_row(x, node, target, tid).map(Some)
 }
 
-/// Replaces a locked row with the new row. Returns false if a trigger skips the update.
+/// Replaces a locked row with the new row. Returns false if this command has already changed it.
 fn update_locked_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     target: &mut TargetTable,
     tid: Tid,
 ) -> PgResult<bool> {
-    if !x.fire_before_row(node, TriggerEvent::Update, tid)? {
-        return Ok(false);
-    }
-    x.run(&node.generated_columns_program)?;
     // `shown` is set only for rows that were routed here from a partitioned table.
     if !node.error_message_columns.is_empty() && !x.belongs_to_partition(node)? {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification")

@@ -54,7 +54,7 @@ pub(super) fn change_foreign_row<'a>(
             node.write_info.desc.len()
         ];
     if let Some(checked) = checked {
-        x.run(&node.generated_columns_program)?;
+        super::generated::compute_generated(x, node)?;
         x.check_policies(node, checked)?;
         x.check_partition(node, &node.write_info.relation.name)?;
         node.assigned_columns.iter().for_each(|(attno, _)| written_columns[*attno as usize - 1] = true);

@@ -22,7 +22,7 @@ pub(super) fn insert<'a>(
         return Ok(false);
     }
     super::returning::clear_old_columns(x, node);
-    x.run(&node.generated_columns_program)?;
+    super::generated::compute_generated(x, node)?;
     x.check_policies(
         node,
         if x.is_cross_partition_update { CheckedRow::Updated } else { CheckedRow::Inserted },

@@ -94,7 +94,7 @@ impl ModifyTableState {
                     continue;
                 }
             }
-            x.run(&node.generated_columns_program)?;
+            super::generated::compute_generated(x, node)?;
             x.check_policies(node, CheckedRow::Inserted)?;
             x.check_row(node, &target.table.table)?;
             add_row(x, node, target, batch)?;

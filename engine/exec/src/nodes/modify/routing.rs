@@ -143,7 +143,7 @@ fn no_partition_error(x: &Exec<'_>, router: &PartitionRouter, key: &[Datum]) -> 
     };
     let values: Vec<String> = router.keys.iter().zip(key).map(text).collect();
     let message = format!("no partition of relation \"{}\" found for row", router.name);
-    let error = PgError::new(code::CHECK_VIOLATION, message);
+    let error = PgError::new(code::CHECK_VIOLATION, message).table(&*router.schema, &*router.name);
     let columns: Vec<i16> = router.keys.iter().map(|key| key.attno).collect();
     match x.ctx.storage.session_interface.may_read(router.relid, &columns) {
         Ok(true) => error.detail(format!(

@@ -262,7 +262,7 @@ impl ModifyTableState {
         if !x.fire_before_row(node, TriggerEvent::Update, tid)? {
             return Ok(false);
         }
-        recompute_generated(x, node)?;
+        super::generated::recompute_generated(x, node, old, &node.assigned_columns)?;
         Ok(true)
     }
 
@@ -407,23 +407,6 @@ fn check_crosscheck_snapshot(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()
         }
         _ => Ok(()),
     }
-}
-
-/// Computes an updated row's generated columns. A column whose expression depends on settings keeps its old value,
-/// unless the columns that it is computed from may have changed.
-#[inline]
-fn recompute_generated<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
-    x.run(&node.generated_columns_program)?;
-    for (attno, inputs) in &node.write_info.mutable_generated_columns {
-        if let Some(old) = node.old_row
-            && !node.assigned_columns.iter().any(|(column, _)| inputs.contains(column))
-            && !node.write_info.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Update))
-        {
-            let value = x.get(old.column_slot(*attno as usize - 1)).clone();
-            x.set(node.new_row.column_slot(*attno as usize - 1), value);
-        }
-    }
-    Ok(())
 }
 
 /// Returns the lock mode to use before a row's new values are known, assuming that every assigned column changes.

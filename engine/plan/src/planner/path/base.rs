@@ -481,6 +481,8 @@ fn sampled_fraction(sample: &TableSample, tuples: f64) -> f64 {
     let percent = match &sample.args[0] {
         Expr::Const { value: Datum::Float4(percent), .. } => f64::from(*percent),
         Expr::Const { value: Datum::Int8(rows), .. } => (100.0 * *rows as f64 / tuples).min(100.0),
+        // Time is the limit, and is assumed to suffice.
+        Expr::Const { value: Datum::Float8(_), .. } => 100.0,
         _ => 10.0,
     };
     if (0.0..=100.0).contains(&percent) { percent / 100.0 } else { 0.1 }

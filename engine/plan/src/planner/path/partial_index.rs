@@ -22,10 +22,7 @@ impl LevelPlanner<'_, '_> {
         index: &IndexInfo,
         restrictions: &[Rc<Clause>],
     ) -> PgResult<Option<Vec<Rc<Clause>>>> {
-        let may_recheck = self.builder.may_recheck_rows
-            || self.query.command != CommandType::Select
-            || !self.query.row_marks.is_empty();
-        if index.predicate.is_none() || index.is_bitmap_only() || may_recheck {
+        if index.predicate.is_none() || index.is_bitmap_only() || self.builder.may_recheck_rows() {
             return Ok(None);
         }
         let (predicate, mut left) = (unimplied_predicate_parts(self.builder, range, index, &[])?, Vec::new());

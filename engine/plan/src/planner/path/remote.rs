@@ -94,6 +94,7 @@ impl RemotePath {
             may_send_outer_columns_as_values: sends_outer_columns,
             is_conditionally_evaluated: false,
             may_return_text_form: matches!(self.source, ForeignSource::Aggregate(..)),
+            is_join_condition: false,
             depth: 0,
         }
     }

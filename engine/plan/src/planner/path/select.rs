@@ -52,6 +52,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     pub(crate) fn plan_select(&mut self) -> PgResult<PlannedLevel> {
         crate::planner::prep::grouping_keys::replace_keys_with_references(&mut self.query);
         self.builder.fold_query(&mut self.query)?;
+        crate::planner::prep::grouping_keys::replace_folded_keys_with_references(&mut self.query);
         crate::planner::prep::prepare::simplify_degenerate_grouping(&mut self.query);
         crate::planner::prep::pushdown::move_having_to_where(self.builder, &mut self.query)?;
         self.copy_having_to_where();
@@ -226,7 +227,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     pub(crate) fn prepare_join_tree(&mut self) -> PgResult<(JoinTree, RelSet)> {
         let mut jointree = std::mem::take(&mut self.query.jointree);
         if let Some(condition) = &mut jointree.quals {
-            self.builder.convert_large_arrays_to_joins(condition)?;
+            self.builder.convert_large_arrays_to_subqueries(condition)?;
         }
         let tree = prepare::build_join_tree(jointree);
         let (mut tree, placeholder_rels) = pull_up(self.builder, &mut self.query, tree)?;

@@ -58,7 +58,6 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn plan_locks_and_limit(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         if !self.query.row_marks.is_empty() {
             self.builder.writes_or_locks_rows = true;
-            self.builder.may_recheck_rows = true;
             let tuple = self.builder.ctx.settings.cpu_tuple_cost;
             paths = paths
                 .into_iter()

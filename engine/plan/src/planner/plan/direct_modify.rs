@@ -39,7 +39,14 @@ impl Builder<'_> {
             return Ok(None);
         };
         let rt_index = target.range;
-        let indexes = if level.returning.is_empty() { Vec::new() } else { self.undropped_columns(rt_index) };
+        let mut returned_attnos = Vec::new();
+        for entry in &level.returning {
+            inspect::for_each_var(&entry.expr, &mut |var| {
+                returned_attnos.extend((var.rt == rt_index).then_some(var.attno))
+            });
+        }
+        let mut indexes = self.undropped_columns(rt_index);
+        indexes.retain(|index| returned_attnos.iter().any(|attno| [0, *index as i16 + 1].contains(attno)));
         let names = Vec::from_iter(
             indexes.iter().map(|index| ParameterizedSql::new(self.remote_column_name(rt_index, *index))),
         );

@@ -36,7 +36,6 @@ impl Builder<'_> {
     /// Plans a DML statement. `sets_command_tag` says that its row count goes into the command tag.
     pub(crate) fn plan_modify(&mut self, mut query: Query, sets_command_tag: bool) -> PgResult<TopPlan> {
         self.writes_or_locks_rows = true;
-        self.may_recheck_rows |= query.command != CommandType::Insert;
         let operation = query.command;
         let target = self.modify_target(&query)?;
         self.target_rt_indexes_and_commands
@@ -300,6 +299,7 @@ impl Builder<'_> {
                 let value = self.map_to_new_row(expr, target)?;
                 node.not_null_virtual_columns.push((*attno, self.compile(&value)?));
             }
+            let inputs = redoubt_analyze::expr_references(expr).columns;
             let expr = match column.is_virtual() {
                 // A virtual column is stored as NULL, even if a trigger assigned it a value.
                 true => Expr::Const { value: Datum::Null, ty: expr.ty() },
@@ -307,7 +307,7 @@ impl Builder<'_> {
             };
             let slot = target.new_row_slot.plus(*attno as usize - 1);
             let program = self.compile_into(&expr, slot)?;
-            node.generated_columns_program.append(program);
+            node.generated_columns.push(GeneratedColumn { attno: *attno, inputs, program });
         }
         if let Some(types) = rules.old_and_new_field_type {
             let [old, new] = types.map(|oid| self.ctx.env.type_name(oid, -1));

@@ -14,7 +14,7 @@ use super::range_table::add_subquery;
 use super::reduce_outer_joins::reduce_outer_joins;
 use crate::builder::{Builder, column_var};
 use crate::join::JoinType;
-use crate::metadata::IndexColumn;
+use crate::metadata::{IndexColumn, Rewrite, RewritePermit};
 use crate::planner::conditions::clause::{as_binary_operator, split_conjuncts};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
@@ -61,20 +61,18 @@ pub(crate) fn join_grouped_subqueries(
     parent: &mut Query,
     tree: &mut JoinTree,
 ) -> PgResult<()> {
-    if parent.command != CommandType::Select || !parent.row_marks.is_empty() {
-        return Ok(());
-    }
+    let Some(permit) = builder.permit(Rewrite::GroupedSubqueries) else { return Ok(()) };
     let is_grouped = parent.has_aggs || !parent.group_by.is_empty() || parent.grouping_sets.is_some();
     let keys = rewritable_group_keys(parent);
     let mut targets = std::mem::take(&mut parent.target_list);
     let (mut known, mut done) = (Vec::new(), Ok(()));
-    join_subqueries_in_conditions(builder, parent, tree, &mut known)?;
+    join_subqueries_in_conditions(builder, permit, parent, tree, &mut known)?;
     for (at, target) in targets.iter_mut().enumerate() {
         let is_grouped = is_grouped && !keys.contains(&at);
         visit::rewrite(&mut target.expr, 0, &mut |node, depth| {
             let is_of_rows = !is_grouped || matches!(node, Expr::Aggregate(own) if own.levels_up == depth);
             if is_of_rows && done.is_ok() {
-                done = join_subqueries_in_expr(builder, parent, node, tree, &mut known);
+                done = join_subqueries_in_expr(builder, permit, parent, node, tree, &mut known);
             }
             !is_of_rows && !matches!(node, Expr::SubLink(_))
         });
@@ -89,6 +87,7 @@ pub(crate) fn join_grouped_subqueries(
 
 fn join_subqueries_in_conditions(
     builder: &mut Builder<'_>,
+    permit: RewritePermit,
     parent: &mut Query,
     tree: &mut JoinTree,
     known: &mut Vec<SubLinkAndReplacement>,
@@ -96,17 +95,19 @@ fn join_subqueries_in_conditions(
     let mut quals = match tree {
         JoinTree::Rel(_) => return Ok(()),
         JoinTree::From { items, quals } => {
-            items
-                .iter_mut()
-                .try_for_each(|item| join_subqueries_in_conditions(builder, parent, item, &mut Vec::new()))?;
+            items.iter_mut().try_for_each(|item| {
+                join_subqueries_in_conditions(builder, permit, parent, item, &mut Vec::new())
+            })?;
             std::mem::take(quals)
         }
         JoinTree::Join { left, right, .. } => {
-            join_subqueries_in_conditions(builder, parent, left, &mut Vec::new())?;
-            return join_subqueries_in_conditions(builder, parent, right, &mut Vec::new());
+            join_subqueries_in_conditions(builder, permit, parent, left, &mut Vec::new())?;
+            return join_subqueries_in_conditions(builder, permit, parent, right, &mut Vec::new());
         }
     };
-    quals.iter_mut().try_for_each(|qual| join_subqueries_in_expr(builder, parent, qual, tree, known))?;
+    quals
+        .iter_mut()
+        .try_for_each(|qual| join_subqueries_in_expr(builder, permit, parent, qual, tree, known))?;
     match tree {
         JoinTree::From { quals: own, .. } => *own = quals,
         joined => *joined = JoinTree::From { items: vec![take_tree(joined)], quals },
@@ -117,6 +118,7 @@ fn join_subqueries_in_conditions(
 /// Replaces the subqueries in an expression over `tree` by columns of grouped subqueries that are joined to it.
 fn join_subqueries_in_expr(
     builder: &mut Builder<'_>,
+    permit: RewritePermit,
     parent: &mut Query,
     expr: &mut Expr,
     tree: &mut JoinTree,
@@ -127,9 +129,11 @@ fn join_subqueries_in_expr(
         let Expr::SubLink(link) = node else { return done.is_ok() };
         if !known.iter().any(|(known, _)| known == &**link) {
             match builder.as_grouped_subquery(link, &tree.relids()) {
-                Ok(grouped) => known.extend(
-                    grouped.map(|it| ((**link).clone(), join_grouped_subquery(builder, parent, it, tree))),
-                ),
+                Ok(grouped) => {
+                    known.extend(grouped.map(|it| {
+                        ((**link).clone(), join_grouped_subquery(builder, permit, parent, it, tree))
+                    }))
+                }
                 Err(error) => done = Err(error),
             }
         }
@@ -143,12 +147,13 @@ fn join_subqueries_in_expr(
 
 fn join_grouped_subquery(
     builder: &mut Builder<'_>,
+    permit: RewritePermit,
     parent: &mut Query,
     GroupedSubquery { query, correlation_equalities, result }: GroupedSubquery,
     tree: &mut JoinTree,
 ) -> Expr {
     let columns: Vec<ColumnType> = query.target_list.iter().map(|entry| entry.expr.ty()).collect();
-    let range = add_subquery(builder, parent, query, &columns, "EXPR_subquery");
+    let range = add_subquery(builder, permit, parent, query, &columns, "EXPR_subquery");
     builder.referenced_columns.insert(range, (1..=columns.len() as i16).collect());
     let mut next = (1..).zip(columns).map(|(attno, ty)| column_var(range, attno, ty));
     let first_key = next.clone().next().expect("a subquery is linked by a key");

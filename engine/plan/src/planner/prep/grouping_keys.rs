@@ -18,6 +18,16 @@ const KEY_REFERENCE_FUNCTION_NAME: &str = "grouping key";
 /// Replaces each grouping key in the target list and in HAVING by a reference to its GROUP BY entry. Keys inside
 /// subqueries are left as they are.
 pub(crate) fn replace_keys_with_references(query: &mut Query) {
+    for_each_grouped_expr(query, replace_keys);
+}
+
+/// Replaces the expressions that only folding has made equal to a key, such as `a + (1 + 1)` for the key `a + 2`.
+pub(crate) fn replace_folded_keys_with_references(query: &mut Query) {
+    for_each_grouped_expr(query, replace_folded_keys);
+}
+
+/// Calls `replace` with each expression above a query's grouping sets, and with their keys.
+fn for_each_grouped_expr(query: &mut Query, replace: fn(&mut Expr, &[Expr])) {
     if query.grouping_sets.is_none() || !Behavior::OpaqueGroupingKeys.is_enabled() {
         return;
     }
@@ -25,7 +35,30 @@ pub(crate) fn replace_keys_with_references(query: &mut Query) {
     let keys = Vec::from_iter(targets.iter().map(|at| query.target_list[*at].expr.clone()));
     let others = query.target_list.iter_mut().enumerate().filter(|(at, _)| !targets.contains(at));
     for expr in others.map(|(_, entry)| &mut entry.expr).chain(&mut query.having) {
-        replace_keys(expr, &keys);
+        replace(expr, &keys);
+    }
+}
+
+fn replace_folded_keys(expr: &mut Expr, keys: &[Expr]) {
+    let referenced_key = |node: &Expr| match node {
+        Expr::Call(call) => referenced_group_key_index(call),
+        _ => None,
+    };
+    if matches!(expr, Expr::Aggregate(_) | Expr::SubLink(_))
+        || referenced_key(expr).is_some()
+        || !visit::any_node(expr, &mut |node, _| referenced_key(node).is_some())
+    {
+        return;
+    }
+    let mut expanded = expr.clone();
+    visit::rewrite(&mut expanded, 0, &mut |node, _| {
+        let Some(key) = referenced_key(node).and_then(|key| keys.get(key)) else { return true };
+        *node = key.clone();
+        false
+    });
+    match keys.iter().position(|key| *key == expanded) {
+        Some(key) => *expr = key_reference(key, expr.ty()),
+        None => visit::for_each_child_mut(expr, &mut |child| replace_folded_keys(child, keys)),
     }
 }
 

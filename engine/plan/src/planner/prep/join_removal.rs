@@ -32,7 +32,7 @@ pub(crate) fn remove_useless_joins(
     query: &Query,
     tree: &mut JoinTree,
 ) -> PgResult<()> {
-    if builder.may_recheck_rows || !query.row_marks.is_empty() || !has_left_join(tree) {
+    if !has_left_join(tree) {
         return Ok(());
     }
     let mut mentions = vec![0; builder.ranges.len()];

@@ -1,39 +1,58 @@
 //! `x = ANY (ARRAY(SELECT ...))` in WHERE keeps all rows of the subquery in memory. If they are very many, it is
-//! planned as `x IN (SELECT ...)`, which becomes a join that can use temporary files.
+//! planned as `x IN (SELECT ...)`, which can use temporary files. That becomes a join, or stays a hashed filter if rows
+//! are rechecked or addressed.
 
 use crate::builder::Builder;
 use crate::metadata::Rewrite;
+use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::path;
 use crate::planner::plan::sublink::outer_rt_indexes;
+use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
-/// The minimum estimated row count for which `= ANY (ARRAY(SELECT ...))` is converted to a join. Users write the array
+/// The minimum estimated row count for which `= ANY (ARRAY(SELECT ...))` is converted. Users write the array
 /// form to get an index scan, so a smaller array is kept.
-const MIN_ARRAY_ROWS_FOR_JOIN: f64 = 500_000.0;
+const MIN_ARRAY_ROWS_FOR_SUBQUERY: f64 = 500_000.0;
+/// A filter reads the whole table. So the array stays if the table has this many times as many rows, which makes an
+/// index scan much cheaper.
+const MIN_TABLE_ROWS_PER_ELEMENT_FOR_INDEX: f64 = 10.0;
 
 impl Builder<'_> {
     /// Rewrites each `x = ANY (ARRAY(SELECT ...))` among a condition's conjuncts as `x IN (SELECT ...)`, if the
     /// subquery has very many rows.
-    pub(crate) fn convert_large_arrays_to_joins(&mut self, condition: &mut Expr) -> PgResult<()> {
+    pub(crate) fn convert_large_arrays_to_subqueries(&mut self, condition: &mut Expr) -> PgResult<()> {
         match condition {
             Expr::And(parts) => {
-                return parts.iter_mut().try_for_each(|part| self.convert_large_arrays_to_joins(part));
+                return parts.iter_mut().try_for_each(|part| self.convert_large_arrays_to_subqueries(part));
             }
-            Expr::ScalarArrayOp { call, any: true } if self.is_enabled(Rewrite::SublinkJoins) => {
+            Expr::ScalarArrayOp { call, any: true } if self.is_enabled(Rewrite::LargeArrays) => {
                 let Some(link) = as_any_subquery(call) else { return Ok(()) };
-                if self.are_tests_hashable(&link.tests)?
-                    && path::cheapest_total(&self.plan_for_costing(link.query.clone(), 0.0)?)
-                        .is_some_and(|path| path.rows >= MIN_ARRAY_ROWS_FOR_JOIN)
-                {
+                if !self.are_tests_hashable(&link.tests)? {
+                    return Ok(());
+                }
+                let paths = self.plan_for_costing(link.query.clone(), 0.0)?;
+                let rows = path::cheapest_total(&paths).map_or(0.0, |path| path.rows);
+                if rows >= MIN_ARRAY_ROWS_FOR_SUBQUERY && !self.needs_array_for_index(&call.args[0], rows)? {
                     *condition = Expr::SubLink(Box::new(link));
                 }
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// Whether only an array of this length lets an index find a small part of the table that `value` comes from.
+    fn needs_array_for_index(&self, value: &Expr, length: f64) -> PgResult<bool> {
+        if self.is_enabled(Rewrite::SublinkJoins) && self.is_enabled(Rewrite::DerivedSublinkJoins) {
+            return Ok(false);
+        }
+        let Expr::Var(column) = strip_relabel(value) else { return Ok(false) };
+        let RangeKind::Relation { relid, .. } = self.ranges[column.rt].kind else { return Ok(false) };
+        let table_rows = f64::from(self.ctx.catalog.relation_size(relid)?.reltuples);
+        Ok(table_rows >= length * MIN_TABLE_ROWS_PER_ELEMENT_FOR_INDEX)
     }
 }
 

@@ -21,7 +21,7 @@ use super::reduce_outer_joins::reduce_outer_joins;
 use super::sublink_joins::pull_up_sublinks;
 use crate::builder::Builder;
 use crate::join::JoinType;
-use crate::metadata::Rewrite;
+use crate::metadata::{Rewrite, RewritePermit};
 use crate::planner::inspect;
 use crate::planner::level::JoinTree;
 use crate::planner::path::base::empty_query;
@@ -41,8 +41,10 @@ pub(crate) fn pull_up(
     tree: JoinTree,
 ) -> PgResult<(JoinTree, RelSet)> {
     let mut tree = pull_up_sublinks(builder, query, tree, &RelSet::new());
+    let Some(permit) = builder.permit(Rewrite::SubqueryPullup) else { return Ok((tree, RelSet::new())) };
     builder.convert_constant_relations(query);
     let mut state = SubqueryPullUp {
+        permit,
         builder,
         query,
         heavily_referenced_columns: Vec::new(),
@@ -58,6 +60,7 @@ pub(crate) fn pull_up(
 
 /// The state of pulling up the subqueries of one query level.
 struct SubqueryPullUp<'p, 'a> {
+    permit: RewritePermit,
     builder: &'p mut Builder<'a>,
     query: &'p mut Query,
     /// The columns, as (range-table index, attribute number), that are referenced too often to be replaced by
@@ -332,7 +335,7 @@ impl SubqueryPullUp<'_, '_> {
             witness.iter().flat_map(|_| &values).map(|value| self.is_column_of_rels(value, &from)),
         );
         let inner = build_join_tree(std::mem::take(&mut query.jointree));
-        move_range_entries_to_parent(self.builder, self.query, &inner, &mut query);
+        move_range_entries_to_parent(self.builder, self.permit, self.query, &inner, &mut query);
         if lateral {
             // The subquery's lateral references now belong to its FROM items.
             for adopted in inner.relids().iter() {

@@ -1,6 +1,9 @@
 //! Adds entries to the range table of a query level, and keeps the statement-wide numbering in step.
+//!
+//! A new FROM item changes what a recheck and WHERE CURRENT OF see, so the caller must show a permit.
 
 use crate::builder::Builder;
+use crate::metadata::RewritePermit;
 use crate::planner::level::JoinTree;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::query::*;
@@ -9,6 +12,7 @@ use std::sync::Arc;
 /// Adds a subquery as a range-table entry of `parent`.
 pub(crate) fn add_subquery(
     builder: &mut Builder<'_>,
+    _: RewritePermit,
     parent: &mut Query,
     query: Query,
     columns: &[ColumnType],
@@ -33,6 +37,7 @@ pub(crate) fn add_subquery(
 /// Moves the range-table entries of a pulled-up subquery's join tree from the subquery `from` to the query `parent`.
 pub(crate) fn move_range_entries_to_parent(
     builder: &mut Builder<'_>,
+    _: RewritePermit,
     parent: &mut Query,
     tree: &JoinTree,
     from: &mut Query,

@@ -6,7 +6,8 @@
 //! SELECT * FROM a SEMI JOIN b ON b.x = a.x
 //! ```
 //!
-//! The resulting join condition must not be volatile. As in PostgreSQL, it may be able to fail.
+//! The resulting join condition must not be volatile. As in PostgreSQL, it may be able to fail. If rows are
+//! rechecked or addressed, only the subqueries that PostgreSQL joins are converted (`row_use.rs`).
 
 use super::common_conjuncts::split_canonical_conjuncts;
 use super::prepare::build_join_tree;
@@ -15,7 +16,7 @@ use super::range_table::add_subquery;
 use super::range_table::move_range_entries_to_parent;
 use crate::builder::{Builder, column_var};
 use crate::join::JoinType;
-use crate::metadata::Rewrite;
+use crate::metadata::{Rewrite, RewritePermit};
 use crate::planner::inspect;
 use crate::planner::level::JoinTree;
 use crate::planner::plan::sublink::{operator_symbol, outer_rt_indexes, simplify_exists};
@@ -130,14 +131,19 @@ fn convert_sublink_to_join(
         },
         _ => return Err(Box::new(qual)),
     };
+    let is_written = builder.written_join_sublinks.contains(&link.identity);
+    let permit = builder
+        .permit(Rewrite::SublinkJoins)
+        .filter(|_| is_written || builder.is_enabled(Rewrite::DerivedSublinkJoins));
+    let Some(permit) = permit else { return Err(Box::new(qual)) };
     let converted = match link.kind {
-        _ if !builder.is_enabled(Rewrite::SublinkJoins) => None,
         // The join would be inside the tree, where the rows of these outside relations are not available.
         _ if outer_rt_indexes(&link.query).overlaps(lateral_rels) => None,
-        SubLinkKind::Exists => convert_exists_to_join(builder, parent, link, available),
-        SubLinkKind::Any if !negated => convert_any_to_join(builder, parent, link, available),
+        SubLinkKind::Exists => convert_exists_to_join(builder, permit, parent, link, available),
+        SubLinkKind::Any if !negated => convert_any_to_join(builder, permit, parent, link, available),
         _ => None,
     };
+    builder.has_derived_joins |= converted.is_some() && !is_written;
     match converted {
         Some((tree, quals)) => Ok((if negated { JoinType::Anti } else { JoinType::Semi }, tree, quals)),
         None => Err(Box::new(qual)),
@@ -147,6 +153,7 @@ fn convert_sublink_to_join(
 /// Converts `x = ANY (SELECT ...)` to a join, if the subquery does not refer to the query level being planned.
 fn convert_any_to_join(
     builder: &mut Builder<'_>,
+    permit: RewritePermit,
     parent: &mut Query,
     link: &SubLink,
     available: &RelSet,
@@ -168,7 +175,7 @@ fn convert_any_to_join(
         return None;
     }
     let columns: Vec<ColumnType> = output_column_types(&link.query);
-    let range = add_subquery(builder, parent, link.query.clone(), &columns, "ANY_subquery");
+    let range = add_subquery(builder, permit, parent, link.query.clone(), &columns, "ANY_subquery");
     let mut quals = Vec::with_capacity(link.tests.len());
     for (index, test) in link.tests.iter().enumerate() {
         let mut expr = Expr::Call(Box::new(test.call.clone()));
@@ -183,6 +190,7 @@ fn convert_any_to_join(
 /// query level.
 fn convert_exists_to_join(
     builder: &mut Builder<'_>,
+    permit: RewritePermit,
     parent: &mut Query,
     link: &SubLink,
     available: &RelSet,
@@ -212,7 +220,7 @@ fn convert_exists_to_join(
     if !mentioned.overlaps(&tree.relids()) {
         return None;
     }
-    move_range_entries_to_parent(builder, parent, &tree, &mut query);
+    move_range_entries_to_parent(builder, permit, parent, &tree, &mut query);
     let mut quals = Vec::new();
     split_canonical_conjuncts(condition, &mut quals);
     Some((tree, quals))

@@ -129,6 +129,7 @@ impl LevelPlanner<'_, '_> {
                     .any(|own| names.iter().any(|name| **name == **own)),
                 IndexNames::Patterns(patterns) => {
                     match propagate_transient_error(any_pattern_matches(
+                        self.builder,
                         patterns,
                         &index_names(self.builder, range, index)?,
                     ))? {
@@ -168,10 +169,11 @@ fn index_names(builder: &Builder<'_>, range: usize, index: &IndexInfo) -> PgResu
     Ok(names)
 }
 
-fn any_pattern_matches(patterns: &[String], names: &[Arc<str>]) -> PgResult<bool> {
+fn any_pattern_matches(builder: &Builder<'_>, patterns: &[String], names: &[Arc<str>]) -> PgResult<bool> {
     let mut is_match = false;
     for pattern in patterns {
         for name in names {
+            builder.ctx.env.check_interrupts()?;
             is_match |= regex_is_match(pattern, name)?;
         }
     }

@@ -37,7 +37,7 @@ impl LevelPlanner<'_, '_> {
         keys: &mut Option<MemoizeCacheKeys>,
     ) -> PgResult<Option<Rc<Path>>> {
         let settings = self.builder.ctx.settings;
-        let may_recheck = self.builder.may_recheck_rows || !self.query.row_marks.is_empty();
+        let may_recheck = self.builder.may_recheck_rows();
         let is_allowed = pair.methods.memoize_hint.unwrap_or(settings.enable_memoize);
         if !is_allowed || may_recheck || !inner.required_outer.overlaps(pair.outer) || outer.rows < 2.0 {
             return Ok(None);

@@ -18,6 +18,8 @@ pub(super) const BUILTIN_OIDS: std::ops::Range<Oid> = 1..10_000;
 /// The maximum depth of an expression that is sent to the remote server. Deeper ones are evaluated locally, so that
 /// their parentheses cannot exhaust the remote parser's stack.
 const MAX_EXPR_DEPTH: usize = 100;
+/// `age(timestamptz, timestamptz)` is declared immutable, but counts days in the session's time zone.
+const AGE_OF_TIMESTAMPTZ: Oid = 1199;
 
 /// The reason why an expression was not deparsed.
 pub(crate) enum NotShippable {
@@ -65,6 +67,8 @@ pub(crate) struct Deparser<'d> {
     /// plain foreign scan would fetch. For example, a scan fetches a remote boolean as `t`, whereas a cast to text
     /// gives `true`.
     pub may_return_text_form: bool,
+    /// Whether the expression is a join's condition, which must compare the values that scans of its tables return.
+    pub is_join_condition: bool,
     pub depth: usize,
 }
 
@@ -228,8 +232,8 @@ impl Deparser<'_> {
         let (name, cast) = (self.builder.remote_column_name(var.rt, index), cast_suffix(var.type_oid)?);
         // A scan parses the text of such a value. A direct cast from another type would round differently, or not
         // exist.
-        let is_parsed =
-            self.may_return_text_form && matches!(var.type_oid, types::FLOAT8 | types::NUMERIC | types::BOOL);
+        let is_parsed = (self.may_return_text_form || self.is_join_condition)
+            && matches!(var.type_oid, types::FLOAT8 | types::NUMERIC | types::BOOL);
         let name = if is_parsed { name + "::text" } else { name };
         Ok(ParameterizedSql::new(match var.type_oid {
             types::TEXT | types::VARCHAR if self.may_return_text_form => {
@@ -250,6 +254,9 @@ impl Deparser<'_> {
         let ([Expr::Var(var), value] | [value, Expr::Var(var)]) = args else {
             return Err(NotShippable::MustEvaluateLocally);
         };
+        if let Expr::Var(other) = value {
+            return [var, other].into_iter().map(|key| self.deparse_numeric_join_key(key)).collect();
+        }
         let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::MustEvaluateLocally) };
         shippable_if(matches!(
             var.type_oid,
@@ -264,6 +271,19 @@ impl Deparser<'_> {
             _ => self.deparse_expr(arg),
         };
         args.iter().map(argument).collect()
+    }
+
+    /// Deparses one of two `numeric` columns that a join compares. Such keys get no cast through text, which would rule
+    /// out their remote indexes.
+    fn deparse_numeric_join_key(self, key: &Var) -> ShippingResult {
+        let AttributeKind::Column(index) = key.kind() else { return Err(NotShippable::MustEvaluateLocally) };
+        shippable_if(
+            self.is_join_condition && key.type_oid == types::NUMERIC && self.tables.contains(key.rt),
+        )?;
+        if key.typmod >= 0 {
+            return Deparser { is_join_condition: false, ..self }.deparse_column(key);
+        }
+        Ok(ParameterizedSql::new(self.builder.remote_column_name(key.rt, index)))
     }
 
     /// Returns an operator's name with a space on each side.
@@ -282,11 +302,20 @@ impl Deparser<'_> {
         if let Some(last) = args.last_mut().filter(|_| call.variadic) {
             *last = ParameterizedSql::new("VARIADIC ").append(last);
         }
-        Ok(self.function_name(call.proc_oid)?.append_text("(").append_list("", &args, ", ").append_text(")"))
+        let sql =
+            self.function_name(call.proc_oid)?.append_text("(").append_list("", &args, ", ").append_text(")");
+        // A cast's function may return another type with the same representation, such as `integer` for `oid`.
+        let declared = self.builder.ctx.catalog.proc(call.proc_oid)?.map(|function| function.result_type);
+        let is_cast = matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast);
+        if is_cast && declared != Some(call.ty.type_oid) {
+            return Ok(sql.append_text(&cast_suffix(call.ty.type_oid)?));
+        }
+        Ok(sql)
     }
 
     fn function_name(self, oid: Oid) -> ShippingResult {
         let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotShippable::MustEvaluateLocally)?;
+        shippable_if(oid != AGE_OF_TIMESTAMPTZ)?;
         shippable_if(BUILTIN_OIDS.contains(&oid) && function.properties.is_immutable())?;
         Ok(ParameterizedSql::new(quote_remote_name(&function.name)))
     }

@@ -62,12 +62,7 @@ pub(super) fn remote_estimate(
         text += following;
     }
     texts.push(text);
-    let statement = RemoteStatement {
-        sql_fragments: &texts,
-        values,
-        uses_cursor: false,
-        is_unordered_single_table_scan: false,
-    };
+    let statement = RemoteStatement { sql_fragments: &texts, values, uses_cursor: false };
     let line = builder.ctx.catalog.query_remote_value(
         remote.first_table.relid,
         remote.user_mapping_role,

@@ -1,6 +1,6 @@
 //! Joins of tables on one remote server.
 
-use super::deparse::{NotShippable, ShippingResult, none_if_not_shippable, shippable_if};
+use super::deparse::{Deparser, NotShippable, ShippingResult, none_if_not_shippable, shippable_if};
 use super::estimate::remote_estimate;
 use super::sql::ParameterizedSql;
 use super::{RemoteEstimate, RemotePath};
@@ -92,9 +92,9 @@ impl LevelPlanner<'_, '_> {
         let (mut has_key, mut may_fail) = (false, false);
         for clause in clauses {
             let is_inner = join == JoinType::Inner;
-            let sent = none_if_not_shippable(
-                remote.deparser(self.builder, &self.local_rt_indexes).deparse_expr(&clause.expr),
-            )?;
+            let deparser =
+                Deparser { is_join_condition: true, ..remote.deparser(self.builder, &self.local_rt_indexes) };
+            let sent = none_if_not_shippable(deparser.deparse_expr(&clause.expr))?;
             may_fail |= sent.is_some() && visit::any_node(&clause.expr, &mut |node, _| node_can_fail(node));
             match sent {
                 Some(sql) if is_inner || !clause.is_pushed_down => {

@@ -3,7 +3,7 @@
 use super::append::ColumnsByRange;
 use crate::builder::Builder;
 use crate::foreign::{ForeignScan, ForeignSource, RemoteColumn, RemoteQuery};
-use crate::node::{NodeId, NodeKind};
+use crate::node::{NodeId, NodeKind, PlanNode};
 use crate::planner::level::Level;
 use crate::planner::path::remote::RemotePath;
 use crate::planner::path::remote::sql::ParameterizedSql;
@@ -32,10 +32,7 @@ impl Builder<'_> {
         let query = scan.remote_query.insert(self.compile_remote_query(sql)?);
         query.has_limit = !path.limit_clauses.is_empty();
         let has_column = |expr: &Expr| visit::any_node(expr, &mut |node, _| matches!(node, Expr::Var(_)));
-        query.is_plain_scan = matches!(path.source, ForeignSource::Table(_))
-            && path.order.is_empty()
-            && !query.value_exprs.iter().any(has_column);
-        if self.may_recheck_rows && query.value_exprs.iter().any(has_column) {
+        if self.may_recheck_rows() && query.value_exprs.iter().any(has_column) {
             query.recheck = self.compile_clause_filter(&path.pushed_clauses)?;
         }
         let filter = match path.source {
@@ -53,8 +50,8 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// Adds LIMIT 1 to the remote query if the node has no local filter. Without it, a scan that runs inside a
-    /// savepoint would fetch all rows.
+    /// Adds LIMIT 1 to the remote query if the node has no local filter. Without it, a scan that cannot use a
+    /// remote cursor would fetch all rows.
     pub(crate) fn limit_remote_scan_to_one_row(&mut self, id: NodeId) {
         let node = self.node_mut(id);
         if node.filter.is_none()
@@ -64,6 +61,24 @@ impl Builder<'_> {
         {
             text.push_str(" LIMIT 1");
             query.has_limit = true;
+        }
+    }
+
+    /// Makes each change of a foreign table read its whole input first, if the statement also reads a remote table. A
+    /// remote query sees the earlier changes of its transaction, so none may start after the first row was changed.
+    pub(crate) fn order_remote_reads_before_changes(&mut self) {
+        let is_read = |node: &PlanNode| match &node.kind {
+            NodeKind::ForeignScan(scan) => scan.remote_query.is_some() && scan.modifying_command.is_none(),
+            _ => false,
+        };
+        if self.remote_tables.is_empty() || !self.nodes.iter().any(is_read) {
+            return;
+        }
+        for node in &mut self.nodes {
+            let NodeKind::ModifyTable(modify) = &mut node.kind else { continue };
+            let changes_foreign_table =
+                modify.with_member_tables().any(|it| it.write_info.relation.kind == 'f');
+            modify.reads_whole_input_first = changes_foreign_table;
         }
     }
 
@@ -82,7 +97,6 @@ impl Builder<'_> {
             recheck: None,
             value_input_slots,
             has_limit: false,
-            is_plain_scan: false,
         })
     }
 

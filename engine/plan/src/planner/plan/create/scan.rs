@@ -85,7 +85,7 @@ impl Builder<'_> {
                 let child = self.create_plan(inner, input)?;
                 self.assign_subquery_slots(child, inner, *range, is_scans_and_joins_only(input))?;
                 self.project_whole_row(child, *range)?;
-                if clauses.is_empty() && !self.may_recheck_rows {
+                if clauses.is_empty() && !self.may_recheck_rows() {
                     return Ok(child);
                 }
                 let filter = self.compile_clause_filter(clauses)?;

@@ -2,7 +2,6 @@
 //! the value's location. Values that are only tested for NULL are never read.
 
 use super::LivenessPass;
-use crate::metadata::Rewrite;
 use crate::node::{NodeId, NodeKind, Plan, children};
 use crate::slot::{Slot, SlotSet};
 use redoubt_functions::builtin_type;
@@ -12,7 +11,7 @@ impl LivenessPass<'_> {
     /// stored in `deferred_toast_slots`.
     pub(super) fn defer_toasted_values(&mut self) {
         // A row that is rechecked after a concurrent update does not come from its scan.
-        if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::DeferredDetoast) {
+        if !self.plan.may_defer_detoasting() {
             return;
         }
         self.defer_null_tested_columns();

@@ -49,9 +49,9 @@ impl LivenessPass<'_> {
         // Every field is listed, because an expression that is missed here would see values that were not fetched.
         #[rustfmt::skip]
         let ModifyTable {
-            ctid, assigned_columns, write_info, generated_columns_program, not_null_virtual_columns, copy_where_condition: copy_condition, partition_check, check_constraints: checks, view_check_options: view_checks, policy_checks, indexes,
+            ctid, assigned_columns, write_info, generated_columns, not_null_virtual_columns, copy_where_condition: copy_condition, partition_check, check_constraints: checks, view_check_options: view_checks, policy_checks, indexes,
             on_conflict, merge_clauses, source_row_test, returning_slots, returning_system_columns, recheck,
-            child: _, operation: _, relid: _, rt_index: _, new_row: _, old_row: _, root_write_info: _, may_read_copied_rows: _, is_column_indexed: _,
+            child: _, operation: _, relid: _, rt_index: _, new_row: _, old_row: _, root_write_info: _, may_read_copied_rows: _, reads_whole_input_first: _, is_column_indexed: _,
             may_be_fk_target_by_column: _, is_column_unread: _, has_returning: _, sets_command_tag: _, target_tree: _, error_message_columns: _, routing: _,
         } = node;
         effect.reads.extend(
@@ -69,7 +69,7 @@ impl LivenessPass<'_> {
             when.condition.iter().for_each(|condition| self.add_value_effects(condition, effect));
             self.add_program_effects(&when.assignment_program, effect);
         }
-        self.add_program_effects(generated_columns_program, effect);
+        generated_columns.iter().for_each(|column| self.add_program_effects(&column.program, effect));
         copy_condition.iter().chain(partition_check).for_each(|value| self.add_value_effects(value, effect));
         policy_checks.iter().for_each(|check| self.add_value_effects(&check.condition, effect));
         checks.iter().chain(view_checks).for_each(|(_, value)| self.add_value_effects(value, effect));

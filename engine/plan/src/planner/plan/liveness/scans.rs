@@ -2,7 +2,6 @@
 //! and index entries beyond a LIMIT.
 
 use super::{LivenessPass, SlotEffects};
-use crate::metadata::Rewrite;
 use crate::node::{MergeAppend, NodeId, NodeKind, Plan};
 use crate::scan::{ColumnsSplitByFilter, ScanColumns};
 use redoubt_functions::{builtin_type, io};
@@ -37,7 +36,7 @@ impl LivenessPass<'_> {
     /// `output_only_slots`.
     pub(super) fn find_output_only_columns(&mut self) {
         let plan = &mut *self.plan;
-        if !plan.read_only || !plan.settings.rewrites.contains(Rewrite::DeferredDetoast) {
+        if !plan.may_defer_detoasting() {
             return;
         }
         let (Some(all), Some((id, _))) =

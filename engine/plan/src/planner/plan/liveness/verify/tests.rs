@@ -54,6 +54,7 @@ fn verify_node_chain(above: Vec<NodeKind>) -> String {
         columns: Vec::new(),
         first_column_slot: KEY_SLOT,
         array_cache_count: 0,
+        has_derived_joins: false,
         permissions: Vec::new(),
         read_only: false,
         planning_period: None.into(),
