@@ -8,6 +8,7 @@ mod interleavings;
 mod migrations;
 mod old_tables;
 mod partitions;
+mod rechecks;
 mod rephrased;
 mod replicas;
 mod schemas;
@@ -48,6 +49,7 @@ pub const ALL_GENERATORS: &[Generator] = &[
     types::GENERATOR,
     changes::GENERATOR,
     interleavings::GENERATOR,
+    rechecks::GENERATOR,
     rephrased::GENERATOR,
     schemas::GENERATOR,
     migrations::GENERATOR,

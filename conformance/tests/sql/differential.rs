@@ -51,6 +51,11 @@ fn interleavings() {
 }
 
 #[test]
+fn rechecks() {
+    check_generator("rechecks");
+}
+
+#[test]
 fn rephrased() {
     check_generator("rephrased");
 }

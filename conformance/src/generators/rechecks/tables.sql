@@ -1,0 +1,21 @@
+CREATE TABLE jobs (id int PRIMARY KEY, a int, b int, n int, flag bool, note text);
+CREATE INDEX ON jobs (a, b);
+CREATE TABLE split_jobs (LIKE jobs) PARTITION BY RANGE (id);
+CREATE TABLE split_jobs_low PARTITION OF split_jobs FOR VALUES FROM (0) TO (10);
+CREATE TABLE split_jobs_high PARTITION OF split_jobs FOR VALUES FROM (10) TO (99);
+CREATE INDEX ON split_jobs (a);
+CREATE VIEW jobs_view AS TABLE jobs;
+CREATE TABLE keys (a int PRIMARY KEY, b int, wide bigint UNIQUE);
+INSERT INTO keys SELECT i, i % 3, i FROM generate_series(0, 5) i;
+CREATE TABLE other_keys (a int PRIMARY KEY CHECK (a > 5), b int);
+INSERT INTO other_keys VALUES (6, 0), (7, 1);
+ANALYZE keys, other_keys;
+-- A cross join of tables without statistics is estimated at millions of rows.
+CREATE TABLE unknown_1 (x int) WITH (autovacuum_enabled = off);
+CREATE TABLE unknown_2 (x int) WITH (autovacuum_enabled = off);
+INSERT INTO unknown_1 VALUES (0), (2), (4);
+INSERT INTO unknown_2 VALUES (0), (1);
+CREATE FUNCTION is_small(int) RETURNS bool LANGUAGE sql IMMUTABLE AS 'SELECT $1 < 6';
+CREATE FUNCTION is_key(int) RETURNS bool LANGUAGE sql STABLE AS 'SELECT $1 IN (SELECT a FROM keys)';
+CREATE FUNCTION has_key(int) RETURNS bool LANGUAGE sql STABLE RETURN EXISTS (SELECT FROM keys WHERE a = $1);
+CREATE FUNCTION keys_below(int) RETURNS SETOF keys LANGUAGE sql STABLE AS 'SELECT * FROM keys WHERE a < $1';
