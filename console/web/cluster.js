@@ -18,7 +18,7 @@ function storageTile(status) {
   const spare = status.writer.tolerates.writes;
   const { copies, copies_missing: missing } = status.writer;
   const note = spare < 0 ? 'Writes wait for nodes' : `Writes survive ${counted(spare, 'more failure')}`;
-  return tile('#cluster', 'Storage', missing ? toneOf(spare) : 'good', !missing ? 'Healthy' : spare < 0 ? 'No quorum' : 'Degraded',
+  return tile('#cluster', 'Storage', missing ? toneOf(Math.min(spare, status.writer.tolerates.data)) : 'good', !missing ? 'Healthy' : spare < 0 ? 'No quorum' : 'Degraded',
     status.mode === 'embedded' ? `Embedded: ${{ 1: 'one copy', 3: 'three copies', 6: 'six copies' }[copies]} on one disk` : note);
 }
 
@@ -44,7 +44,8 @@ export function clusterTiles({ about, status }) {
 
 function segmentChip(status, group, segment) {
   const isJoining = group.change?.joining === segment.segment;
-  const [tone, state] = !isUp(status, segment) ? ['bad', 'down'] : isJoining ? ['warn', 'joining'] : ['good', 'up'];
+  const [tone, state] = !isUp(status, segment) ? ['bad', 'down'] : segment.damaged ? ['warn', 'damaged']
+    : isJoining ? ['warn', 'joining'] : segment.filling ? ['warn', 'filling'] : ['good', 'up'];
   return chip(tone, `node ${segment.node} ${state}`, segment.failed ?? `Complete up to ${segment.scl} of ${group.pgcl}`);
 }
 

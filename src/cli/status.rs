@@ -208,7 +208,9 @@ fn describe_fault_tolerance(
     FaultTolerance { writes, data }: FaultTolerance,
 ) -> String {
     match mode {
-        _ if data < 0 => "nothing: too few nodes answer to confirm that the data is intact".into(),
+        _ if data < 0 => {
+            "nothing: too few nodes answer with all their data to confirm that it is intact".into()
+        }
         _ if writes < 0 => "no further failure, and commits wait for nodes".into(),
         _ if copies == Some(1) => "a crash, but no damage to its one copy".into(),
         TopologyKind::Embedded => "damage to copies, but not the loss of their one disk".into(),
@@ -235,6 +237,8 @@ fn segment_row(group: &GroupStatus, status: &SegmentStatus, taking: &[&NodeSegme
     let SegmentStatus { node, zone, segment, scl, .. } = *status;
     let mut state =
         if status.ready { "ready" } else { status.failed.as_deref().unwrap_or("not connected") }.to_owned();
+    state += if status.filling { ", being filled" } else { "" };
+    state += if status.damaged { ", damaged" } else { "" };
     match &group.change {
         Some(change) if change.joining == segment => {
             state +=

@@ -19,23 +19,37 @@ pub(crate) struct FaultTolerance {
 }
 
 impl FaultTolerance {
-    /// Computes how many more failures a protection group can survive. While a segment is being replaced, both the old
-    /// and the new membership need a quorum, so the leaving and the joining segment together count as at most one.
+    /// Computes how many more failures a protection group can survive. A segment that is still being filled counts for
+    /// nothing, and a damaged one only for writes.
     fn for_group(group: &GroupStatus, copies: i32) -> Self {
-        let ready = group.segments.iter().filter(|segment| segment.ready);
-        let (changing, mut counted): (Vec<&SegmentStatus>, Vec<_>) = ready.partition(|segment| {
-            group
-                .change
-                .as_ref()
-                .is_some_and(|change| [change.leaving, change.joining].contains(&segment.segment))
-        });
-        if let (Some(change), 2) = (&group.change, changing.len()) {
-            counted.extend(changing.into_iter().filter(|segment| segment.segment == change.leaving));
+        let can_acknowledge = |segment: &SegmentStatus| segment.ready && !segment.filling;
+        let mut writable = settled_segments(group, can_acknowledge);
+        // While a segment is being replaced, commits need a quorum of the new membership too.
+        if let Some(change) = &group.change
+            && !group.segments.iter().any(|one| one.segment == change.joining && can_acknowledge(one))
+        {
+            writable.retain(|segment| segment.segment != change.leaving);
         }
-        let (all, full) =
-            (counted.len() as i32, counted.iter().filter(|segment| segment.full).count() as i32);
-        Self { writes: all - (copies / 2 + 1), data: (all - (copies - copies / 2)).min(full - 1) }
+        let whole = settled_segments(group, SegmentStatus::has_all_data);
+        let full_count = whole.iter().filter(|segment| segment.full).count() as i32;
+        Self {
+            writes: writable.len() as i32 - (copies / 2 + 1),
+            data: (whole.len() as i32 - (copies - copies / 2)).min(full_count - 1),
+        }
     }
+}
+
+impl SegmentStatus {
+    fn has_all_data(&self) -> bool {
+        self.ready && !self.filling && !self.damaged
+    }
+}
+
+/// Returns a group's segments that meet a condition. A segment that is replacing another is left out, because the two
+/// count as one.
+fn settled_segments(group: &GroupStatus, counts: impl Fn(&SegmentStatus) -> bool) -> Vec<&SegmentStatus> {
+    let joining = group.change.as_ref().map(|change| change.joining);
+    group.segments.iter().filter(|segment| Some(segment.segment) != joining && counts(segment)).collect()
 }
 
 impl WriterStatus {
@@ -43,17 +57,19 @@ impl WriterStatus {
     /// that it knows are `down`.
     pub(crate) fn with_fault_tolerance(mut self, down: &[u16]) -> Self {
         let copies = *self.copies.get_or_insert(CopyCount::Six.count()) as i32;
+        self.copies_missing = 0;
         for group in &mut self.groups {
             let mut known = group.clone();
             known.segments.retain(|segment| !down.contains(&segment.node));
             group.tolerates = Some(FaultTolerance::for_group(&known, copies));
+            let whole_count = settled_segments(&known, SegmentStatus::has_all_data).len() as i32;
+            self.copies_missing = self.copies_missing.max(copies - whole_count);
         }
         let least = |a: FaultTolerance, b: FaultTolerance| FaultTolerance {
             writes: a.writes.min(b.writes),
             data: a.data.min(b.data),
         };
         self.tolerates = self.groups.iter().filter_map(|group| group.tolerates).reduce(least);
-        self.copies_missing = self.tolerates.map_or(0, |left| ((copies - 1) / 2 - left.writes).max(0));
         self
     }
 }
@@ -114,4 +130,35 @@ pub(crate) enum ProbeFailure {
     WrongRole,
     #[error("it is too far behind")]
     Lagging,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_counts_as_a_copy_only_if_it_has_the_data() {
+        // One letter for each node: up, filling, damaged or away. The odd nodes have the full segments.
+        for (states, writes, data, missing) in [
+            ("uuuuuu", 2, 2, 0),
+            ("uufffu", -1, 0, 3),
+            ("duuuuu", 2, 1, 1),
+            ("dudufa", 0, -1, 4),
+            ("ufuuuu", 1, 2, 1),
+        ] {
+            let segment = |(node, state): (u16, char)| SegmentStatus {
+                node,
+                ready: state != 'a',
+                filling: state == 'f',
+                damaged: state == 'd',
+                full: node % 2 == 1,
+                ..SegmentStatus::default()
+            };
+            let segments = (1..).zip(states.chars()).map(segment).collect();
+            let groups = vec![GroupStatus { segments, ..GroupStatus::default() }];
+            let status = WriterStatus { groups, ..WriterStatus::default() }.with_fault_tolerance(&[]);
+            let expected = (Some(FaultTolerance { writes, data }), missing);
+            assert_eq!((status.tolerates, status.copies_missing), expected, "{states}");
+        }
+    }
 }

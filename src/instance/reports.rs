@@ -133,6 +133,10 @@ pub(crate) struct SegmentStatus {
     pub(crate) segment: u64,
     pub(crate) scl: u64,
     pub(crate) ready: bool,
+    /// Whether the segment is connected, but still lacks records that were durable when it connected.
+    pub(crate) filling: bool,
+    /// Whether the segment's node cannot read some of the segment's pages or records.
+    pub(crate) damaged: bool,
     pub(crate) full: bool,
     pub(crate) failed: Option<String>,
 }
@@ -168,6 +172,8 @@ pub(crate) struct NodeProcess {
     pub(crate) images_scrubbed: u64,
     pub(crate) damage_found: u64,
     pub(crate) damage_repaired: u64,
+    #[serde(default)]
+    pub(crate) unknown_pages: u64,
     pub(crate) writer_record_bytes: u64,
     pub(crate) writer_saved_bytes: u64,
     pub(crate) peer_record_bytes: u64,
@@ -218,6 +224,8 @@ impl WriterStatus {
                 segment: segment.view.segment.get(),
                 scl: segment.view.scl.get(),
                 ready: segment.view.is_connected_and_current,
+                filling: segment.view.is_connected_and_current && !segment.view.has_caught_up,
+                damaged: segment.is_damaged,
                 full: segment.is_full_segment,
                 failed: segment.failure_reason.clone(),
             });
@@ -329,6 +337,7 @@ impl NodeStatus {
             images_scrubbed: counters.images_scrubbed,
             damage_found: counters.damage_found_count,
             damage_repaired: counters.damage_repaired,
+            unknown_pages: counters.unknown_pages,
             writer_record_bytes: counters.writer_record_bytes,
             writer_saved_bytes: counters.compression_saved_bytes,
             peer_record_bytes: counters.peer_record_bytes,

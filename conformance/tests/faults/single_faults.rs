@@ -6,7 +6,7 @@ use redoubt_conformance::acked_writes::{
     AckedWrite, CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist,
 };
 use redoubt_conformance::members::{
-    MemberProcess, cluster_status, is_caught_up, kill_with_sigkill, segment_numbers, send_signal,
+    MemberProcess, cluster_status, is_caught_up, kill_with_sigkill, send_signal,
 };
 use redoubt_conformance::zones::{Network, host_address};
 use redoubt_conformance::{Server, unused_port};
@@ -177,18 +177,16 @@ impl Cluster {
     }
 
     fn damage_index(&mut self, clients: &WriteClients, [id, _]: [u64; 2]) {
-        let segments = |cluster: &Self| segment_numbers(&cluster_status(&cluster.disk.0), id);
-        let before = segments(self);
         kill_with_sigkill(&self.disk.0, &node_name(id));
-        for entry in
-            fs::read_dir(self.disk.0.join(node_name(id)).join("data/pages")).expect("a folder").flatten()
-        {
-            let file = File::options().write(true).open(entry.path()).expect("a file");
+        let entries = fs::read_dir(self.disk.0.join(node_name(id)).join("data/pages")).expect("a folder");
+        let paths = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
+        for path in &paths {
+            let file = File::options().write(true).open(path).expect("a file");
             file.write_all_at(&[0x77; 2 * 8192], 0).expect("its superblocks are overwritten");
         }
         self.restart(&node_name(id));
         self.check_progress(clients);
-        wait_until("its segments are replaced", || segments(self).iter().all(|name| !before.contains(name)));
+        wait_until("its page store is replaced", || !paths.iter().any(|path| path.exists()));
     }
 
     fn delete_node(&mut self, clients: &WriteClients, [id, _]: [u64; 2]) {

@@ -1,6 +1,7 @@
 //! Tests a cluster of real processes from the clients' point of view: a zone is lost, then a third node, and then a
 //! node returns.
 
+mod damage;
 mod pushdown;
 mod tails;
 

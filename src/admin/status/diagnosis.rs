@@ -355,7 +355,16 @@ impl DiagnosisBuilder {
                 ),
             );
         }
+        let segments = || writer.groups.iter().flat_map(|group| &group.segments);
+        let has_damage = segments().any(|segment| segment.damaged);
+        let filling = segments().filter(|segment| segment.filling).count();
         match writer.tolerates {
+            Some(left) if left.data < 0 && left.writes >= 0 && has_damage => {}
+            Some(left) if left.data >= 0 && left.writes < 0 && filling > 0 => self.add_problem(
+                ClusterHealth::Unavailable,
+                "there is no write quorum, and commits wait",
+                "wait until the segments are filled, and keep every node running",
+            ),
             Some(left) if left.data < 0 => self.add_problem(
                 ClusterHealth::Unavailable,
                 "too few storage nodes answer to confirm that the data is intact",
@@ -367,6 +376,13 @@ impl DiagnosisBuilder {
                 format!("bring at least {} of the missing storage nodes back", -left.writes),
             ),
             _ => {}
+        }
+        let damaged = segments().filter(|segment| segment.damaged).count();
+        if filling + damaged > 0 {
+            self.add_degraded(
+                format!("segments that lack data: {filling} being filled, {damaged} damaged"),
+                "wait, and keep every node running and its files; the others may lack the same data",
+            );
         }
         let changing = writer.groups.iter().filter(|group| group.change.is_some()).count();
         if changing > 0 {

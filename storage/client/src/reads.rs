@@ -1,6 +1,6 @@
 //! Outstanding page reads. Each waits for the first valid response from the segments to which it was sent.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -33,6 +33,8 @@ const MIN_STRIPES_PER_SEGMENT: u64 = 64;
 const RESEND_DELAY: Duration = Duration::from_secs(1);
 /// If no segment responds for this long, the volume is reported as unavailable.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a segment's notice of missing data stays in effect. Its node repeats it every second.
+const MISSING_DATA_NOTICE_LIFETIME: Duration = Duration::from_secs(4);
 
 /// The outstanding page reads, and their latency statistics.
 #[derive(Debug)]
@@ -46,6 +48,8 @@ pub(crate) struct ReadTracker {
     pub(crate) hedged_reads: AtomicU64,
     /// The number of responses that were damaged, in transit or at the segment.
     pub(crate) damaged_responses: AtomicU64,
+    /// When each segment last reported that it cannot read some of its data.
+    missing_data_notices: Mutex<HashMap<Address, Instant>>,
     pub(crate) base_image_slot: BaseImageSlot,
 }
 
@@ -58,6 +62,7 @@ impl Default for ReadTracker {
             started_at: Instant::now(),
             hedged_reads: AtomicU64::default(),
             damaged_responses: AtomicU64::default(),
+            missing_data_notices: Mutex::default(),
             base_image_slot: BaseImageSlot::default(),
         }
     }
@@ -109,6 +114,10 @@ impl ReadTracker {
 
     /// Passes a response to the read that is waiting for it.
     pub(crate) fn on_response(&self, request: RequestId, message: &Message) {
+        if redoubt_protocol::is_missing_data_notice(message) {
+            self.missing_data_notices.lock().insert(message.address(), Instant::now());
+            return;
+        }
         match message {
             Message::Rejected(_) => self.balancer.lock().on_rejection(request, self.now_us()),
             _ => self.balancer.lock().on_response(request, self.now_us()),
@@ -133,6 +142,13 @@ impl ReadTracker {
             pending.state.lock().terminal_error = Some(error.clone());
             pending.response_arrived.notify_all();
         }
+    }
+
+    /// Returns the segments that have recently reported that they cannot read some of their data.
+    pub(crate) fn damaged_segments(&self) -> HashSet<Address> {
+        let mut notices = self.missing_data_notices.lock();
+        notices.retain(|_, received_at| received_at.elapsed() < MISSING_DATA_NOTICE_LIFETIME);
+        notices.keys().copied().collect()
     }
 
     fn record_rejection(&self, state: &mut ReadResponses, from: Address, reason: RejectReason) {

@@ -389,6 +389,7 @@ impl Volume {
         // The membership lock comes before `write_state` in the lock order.
         let changes: Vec<_> =
             (0..count).map(|pg| self.core.membership_driver.change_status(PgId::new(pg))).collect();
+        let damaged = self.core.reads.damaged_segments();
         let writing = self.core.write_state.lock();
         let writer = &writing.writer;
         let groups = (0..count).map(PgId::new).map(|pg| {
@@ -402,6 +403,7 @@ impl Volume {
                 is_full_segment: writer
                     .membership(pg)
                     .is_some_and(|members| members.is_full_segment(view.segment)),
+                is_damaged: damaged.contains(&Address { pg, segment: view.segment }),
                 view,
             });
             GroupStatus {
@@ -485,6 +487,8 @@ pub struct SegmentStatus {
     pub view: SegmentView,
     /// Whether this is a full segment, which must store page images.
     pub is_full_segment: bool,
+    /// Whether the segment's node reports that it cannot read some of the segment's pages or records.
+    pub is_damaged: bool,
     /// Why the segment does not accept records, if it has reported a reason.
     pub failure_reason: Option<String>,
 }

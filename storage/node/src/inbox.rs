@@ -142,6 +142,8 @@ pub struct ShardCounters {
     pub damage_repaired: u64,
     /// The number of page stores that are currently unreadable and being rebuilt from other stores.
     pub unreadable_stores: u64,
+    /// The number of pages that the page stores have lost track of, and that have not been fetched again yet.
+    pub unknown_pages: u64,
     /// How many times a page could not be built from any node's copies of its image and records.
     pub damage_unrepairable: u64,
     /// The bytes of log records that writers sent.
@@ -176,6 +178,7 @@ impl std::iter::Sum for ShardCounters {
             chunks_recycled: a.chunks_recycled + b.chunks_recycled,
             damage_found_count: a.damage_found_count + b.damage_found_count,
             damage_repaired: a.damage_repaired + b.damage_repaired,
+            unknown_pages: a.unknown_pages + b.unknown_pages,
             unreadable_stores: a.unreadable_stores + b.unreadable_stores,
             damage_unrepairable: a.damage_unrepairable + b.damage_unrepairable,
             writer_record_bytes: a.writer_record_bytes + b.writer_record_bytes,

@@ -36,7 +36,7 @@ pub struct Inspector<S: Storage> {
 /// sector.
 ///
 /// # Errors
-/// When the file is not a page store, or its index is damaged.
+/// When the file is not a page store, or cannot be opened.
 pub async fn image_offsets(storage: &impl Storage, file: &str) -> Result<Vec<(PageId, u64)>, ShardError> {
     let store_id = file.rsplit('-').next().and_then(|id| u64::from_str_radix(id, 16).ok());
     let store_id = store_id.ok_or_else(|| ShardError::Unusable(format!("{file} is not a page store")))?;
@@ -77,6 +77,27 @@ impl<S: Storage> Inspector<S> {
             page,
         )
         .is_ok())
+    }
+
+    /// Returns the page and LSN of every record of which the log has an intact copy.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub async fn intact_records(&self) -> Result<Vec<(PageId, Lsn)>, ShardError> {
+        let mut records = Vec::new();
+        for chunk in self.log.chunks() {
+            let mut entries = self.log.index_entries(&chunk).await?;
+            entries.sort_by_key(|entry| entry.first_sector);
+            for block in entries.chunk_by(|a, b| a.first_sector == b.first_sector) {
+                for slot in block[0].copies.slots() {
+                    if self.log.read_copy(&chunk, &block[0], slot).await.is_ok() {
+                        records.extend(block.iter().map(|entry| (entry.page, entry.lsn)));
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(records)
     }
 
     /// Describes a page as stored on this node: its durable image, every later record up to `upto`, and the resulting

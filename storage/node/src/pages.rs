@@ -3,6 +3,7 @@
 pub mod blob;
 mod cleaner;
 mod commit;
+pub mod damage;
 pub mod entry;
 pub mod error;
 mod extents;
@@ -10,6 +11,8 @@ mod file;
 mod index;
 pub mod injected_bugs;
 mod migration;
+pub mod ranges;
+mod sample;
 pub mod staging;
 pub mod store;
 mod superblock;

@@ -15,6 +15,7 @@ mod donor;
 mod held_log;
 mod hot_pages;
 mod listing;
+mod lost_stores;
 mod materialise;
 mod outgoing;
 mod pacing;
@@ -30,7 +31,7 @@ mod receiver;
 mod reclaim;
 mod recovery;
 mod repair;
-mod reset;
+mod repair_source;
 mod salvage;
 mod scrub;
 mod segment_lookup;
@@ -38,6 +39,7 @@ mod serving;
 mod states;
 mod store_commits;
 mod tail_trim;
+mod unknown_pages;
 mod write_loop;
 
 use std::cell::{Cell, RefCell, RefMut};
@@ -47,7 +49,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use futures_util::future::{Either, select};
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{PgId, VolumeEpoch};
@@ -201,18 +202,7 @@ impl<S: Storage> Shard<S> {
     ///
     /// # Errors
     /// When the log or a page store fails. What is durable can then be known only by rereading the disk.
-    pub async fn run(mut self) -> Result<(), ShardError> {
-        loop {
-            if let Either::Left((ended, _)) =
-                select(pin!(self.run_loops()), pin!(self.repairs.shard_reset_signal.wait())).await
-            {
-                return ended;
-            }
-            self = self.replace_with_empty().await?;
-        }
-    }
-
-    async fn run_loops(&self) -> Result<(), ShardError> {
+    pub async fn run(self) -> Result<(), ShardError> {
         self.is_running.set(true);
         self.update_lost_store_count();
         let (write, mut read, mut background) =

@@ -193,6 +193,8 @@ pub enum InjectedBug {
     NonBulkSessionsThrottled,
     /// A lagging reader, archive or node does not slow down writers.
     BackpressureIgnored,
+    /// A node replaces a page store whose index is damaged, and removes its file, without waiting for the pages.
+    LostStoreErasedEarly,
 }
 
 /// The injected bug that is active, if any.

@@ -29,6 +29,7 @@ mod links;
 mod membership;
 mod message;
 mod ownership;
+mod page_repair;
 mod quorum;
 mod read_balancer;
 mod reader;
@@ -79,6 +80,7 @@ pub use ownership::{
     ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderOwnershipCore, FolderSwitchReason,
     LogPrefixMatch, OwnerRecord, OwnershipStep,
 };
+pub use page_repair::{RepairReply, RepairRequest, RepairSource};
 pub use quorum::{
     MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, quorums_always_intersect,
 };
@@ -87,7 +89,8 @@ pub use reader::{AcceptedRecords, ReaderCore, StreamError};
 pub use recovery_decision::{DecisionError, GroupSealReports, RecoveryDecision, decide_recovery};
 pub use rejection::{
     DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, DISK_RESERVE_USE_DURATION, RejectReason,
-    USE_DISK_RESERVE_REQUEST_ID, log_usage_notice, reported_log_usage,
+    USE_DISK_RESERVE_REQUEST_ID, is_missing_data_notice, log_usage_notice, missing_data_notice,
+    reported_log_usage,
 };
 pub use replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 pub use roster::{EvictionCause, ReaderRegistry, RetentionHorizons};

@@ -99,6 +99,21 @@ pub enum RejectReason {
     },
 }
 
+/// The request ID that marks a `Rejected` message as a notice of missing data. Releases up to 0.6.0 mistake it for an
+/// unexpected page read response and drop it.
+const MISSING_DATA_NOTICE_ID: RequestId = RequestId::new(1 << 63 | 1 << 60 | 1 << 54);
+
+/// Creates a notice that a segment cannot read some of its pages or records, and so is not a whole copy. A node repeats
+/// it every second.
+pub fn missing_data_notice(from: Address) -> Message {
+    Message::Rejected(Rejected { from, request: MISSING_DATA_NOTICE_ID, reason: RejectReason::OutOfSpace })
+}
+
+/// Whether a message is a [`missing_data_notice`].
+pub fn is_missing_data_notice(message: &Message) -> bool {
+    matches!(message, Message::Rejected(refused) if refused.request == MISSING_DATA_NOTICE_ID)
+}
+
 /// The request ID that marks a `Rejected` message as a notice of how full the node's log is. The fill level goes in the
 /// low 16 bits. Bits 63 and 60 are set so that releases up to 0.5.0 mistake it for an unexpected page read response and
 /// drop it.

@@ -39,7 +39,21 @@ pub struct StoredBlob {
     pub is_compressed: bool,
 }
 
+/// The delta that marks a page as unknown. No other page has a delta without an image.
+const UNKNOWN_PAGE_MARK: &[u8] = b"unknown";
+
 impl StoredPage {
+    /// Creates the mark for a page that neither the sender nor its peers can read. Releases up to 0.6.0 reject it.
+    pub fn unknown(page: PageId) -> Self {
+        let mark = StoredBlob { bytes: UNKNOWN_PAGE_MARK.to_vec().into(), is_compressed: false };
+        Self { page, lsn: Lsn::ZERO, image: None, delta: Some(mark) }
+    }
+
+    /// Whether this is the mark for a page that the sender cannot read.
+    pub fn is_unknown(&self) -> bool {
+        self.image.is_none() && self.delta.as_ref().is_some_and(|delta| delta.bytes[..] == *UNKNOWN_PAGE_MARK)
+    }
+
     /// The total size of the image and the delta.
     pub fn len_bytes(&self) -> usize {
         self.image.iter().chain(&self.delta).map(|blob| blob.bytes.len()).sum()

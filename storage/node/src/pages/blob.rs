@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use redoubt_io::IO_ALIGNMENT;
 use redoubt_page::PAGE_BYTES;
 use zstd::bulk::{Compressor, Decompressor};
 
@@ -48,11 +49,26 @@ pub struct BlobRef {
     pub checksum: u32,
     /// The blob's encoding.
     pub encoding: Encoding,
+    /// Whether a second copy of the blob starts at the next device block after the first.
+    pub has_twin: bool,
 }
 
 impl BlobRef {
+    /// Returns the number of bytes from the blob's start to the end of its last copy.
+    pub(super) fn span_bytes(self) -> u64 {
+        let len = u64::from(self.len);
+        len + if self.has_twin { len.next_multiple_of(IO_ALIGNMENT as u64) } else { 0 }
+    }
+
     pub(super) fn end_offset(self) -> u64 {
-        self.offset.saturating_add(self.len.into())
+        self.offset.saturating_add(self.span_bytes())
+    }
+
+    /// Returns a reference to each copy of the blob.
+    pub(super) fn copies(self) -> impl Iterator<Item = Self> {
+        let first = Self { has_twin: false, ..self };
+        let twin = Self { offset: self.end_offset() - u64::from(self.len), ..first };
+        std::iter::once(first).chain(self.has_twin.then_some(twin))
     }
 
     pub(super) fn encode(self) -> [u8; BLOB_REF_BYTES] {
@@ -61,6 +77,7 @@ impl BlobRef {
         out[8..12].copy_from_slice(&self.checksum.to_le_bytes());
         out[12..14].copy_from_slice(&self.len.to_le_bytes());
         out[14] = self.encoding as u8;
+        out[15] = self.has_twin.into();
         out
     }
 
@@ -70,6 +87,7 @@ impl BlobRef {
             checksum: u32_at(bytes, 8),
             len: u16::from_le_bytes([bytes[12], bytes[13]]),
             encoding: Encoding::from_bits(bytes[14])?,
+            has_twin: bytes[15] != 0,
         })
     }
 }

@@ -15,7 +15,7 @@ use super::error::StoreError;
 use super::extents::RESERVED_FREE_EXTENTS;
 use super::injected_bugs::StoreBug;
 use super::staging::{PageUpdate, StagedUpdates, UpdateAction};
-use super::store::{MAX_CONCURRENT_READS, PageStore};
+use super::store::{IndexScan, MAX_CONCURRENT_READS, PageStore};
 use crate::signal::yield_now;
 
 /// The maximum number of index scans, of `ENTRIES_PER_SCAN` entries each, in one step of garbage collection.
@@ -196,11 +196,12 @@ impl<D: PageDevice> PageStore<D> {
             else {
                 break;
             };
-            let (entries, nodes) = self.scan(first..u64::MAX, ENTRIES_PER_SCAN).await?;
+            let IndexScan { entries, nodes, .. } = self.scan(first..u64::MAX, ENTRIES_PER_SCAN).await?;
             sweep.next_page = entries.get(ENTRIES_PER_SCAN - 1).map(|(last, _)| last.get() + 1);
             let nodes = nodes.iter().filter(|at| self.is_in_victim_extent(at.blob));
             staged.nodes_to_move.extend(nodes.map(|at| (at.level, at.number)));
-            for (page, entry) in entries {
+            // The outdated image of an unknown page stays where it is. Moving it could make it current.
+            for (page, entry) in entries.into_iter().filter(|(page, _)| !self.is_unknown(*page)) {
                 let blobs = entry.blobs().filter(|blob| self.is_in_victim_extent(*blob));
                 let len: u64 = blobs.map(|blob| u64::from(blob.len)).sum();
                 moving.extend((len > 0).then_some((page, entry)));

@@ -14,6 +14,7 @@ use super::error::StoreError;
 use super::extents::BlobKind;
 use super::index::{FANOUT, IndexEdit, NodesToMove};
 use super::injected_bugs::StoreBug;
+use super::ranges::PageRanges;
 use super::staging::{StagedUpdates, UpdateAction};
 use super::store::{MAX_CONCURRENT_READS, PageCounts, PageStore};
 use super::superblock::{MAX_BLOB_REFS, Superblock};
@@ -24,8 +25,8 @@ const MAX_JOURNAL_BLOB_ENTRIES: usize = 512;
 /// When the page store's journal of index changes takes more than this many blobs (byte strings in the page file), it
 /// is merged into the index tree. This bounds the store's memory use, and how much is read to open it.
 const MAX_JOURNAL_BLOBS: usize = 256;
-/// The maximum number of segments in one blob of the table that stores each segment's applied LSN.
-const APPLIED_LSNS_PER_BLOB: usize = 2048;
+/// The maximum number of rows in one blob of a table. Both copies of the blob must fit in the smallest extent.
+pub(super) const ROWS_PER_TABLE_BLOB: usize = 1024;
 /// The number of index entries copied before yielding to the shard's other work.
 const ENTRIES_PER_YIELD: usize = 4096;
 
@@ -35,14 +36,16 @@ const ENTRIES_PER_YIELD: usize = 4096;
 pub(super) struct CommitBlobChanges {
     pub written_blobs: Vec<BlobRef>,
     pub obsolete: Vec<BlobRef>,
+    /// The pages below the unreadable index nodes that the commit drops.
+    pub unlisted_pages: PageRanges,
 }
 
 impl<D: PageDevice> PageStore<D> {
     /// Commits the staged updates, together with the segments' new applied LSNs. They are durable on return.
     ///
     /// # Errors
-    /// `Full` when there is no space for the index, in which case no page is changed. `FlushFailed`, after which the
-    /// store must not be used.
+    /// `Full` when there is no space for the index, and `Corrupt` when the index has lost the image under a staged
+    /// delta. No page is changed in either case. `FlushFailed`, after which the store must not be used.
     pub async fn commit_staged(
         &self,
         staged: StagedUpdates,
@@ -55,11 +58,20 @@ impl<D: PageDevice> PageStore<D> {
             self.migrate_index().await?;
             let (edits, counts) = self.resolve_staged_entries(&staged, &mut change).await?;
             let mut next = self.current_superblock.borrow().clone();
-            self.write_applied_lsn_table(&mut next, applied, &mut change).await?;
-            self.write_index(&mut next, &edits, &staged.nodes_to_move, &mut change).await?;
-            Ok((next, edits, counts))
+            if !applied.is_empty()
+                || staged.rewrites_metadata
+                || next.applied_lsn_table.iter().any(|blob| self.is_in_victim_extent(*blob))
+            {
+                self.write_applied_lsn_table(&mut next, applied, &mut change).await?;
+            }
+            self.write_index(&mut next, &edits, &staged, &mut change).await?;
+            let unknown = self.write_unknown_page_table(&mut next, &staged, &mut change).await?;
+            if next.table_and_journal_blobs().count() > MAX_BLOB_REFS {
+                return Err(StoreError::Full);
+            }
+            Ok((next, edits, counts, unknown))
         };
-        let (next, edits, counts) = match prepared.await {
+        let (next, edits, counts, unknown) = match prepared.await {
             Ok(prepared) => prepared,
             Err(error) => {
                 self.release_written_blobs(change);
@@ -67,7 +79,7 @@ impl<D: PageDevice> PageStore<D> {
                 return Err(error);
             }
         };
-        self.install_superblock(next, change).await?;
+        self.install_superblock(next, unknown, change).await?;
         // There is no await from here on, so readers see the tree, journal and table change atomically.
         if self.current_superblock.borrow().journal.is_empty() {
             self.journal.borrow_mut().clear();
@@ -84,15 +96,25 @@ impl<D: PageDevice> PageStore<D> {
     pub(super) async fn install_superblock(
         &self,
         mut next: Superblock,
+        unknown_pages: Option<PageRanges>,
         change: CommitBlobChanges,
     ) -> Result<(), StoreError> {
         next.sequence += 1;
+        next.is_written_once = false;
         self.file.ensure_spare_extents().await?;
         if !self.has_bug(StoreBug::SuperblockBeforeFlush) {
             self.file.flush().await?;
         }
-        self.file.write_superblock((next.sequence % 2) as u32, &next.encode(self.store_id())).await?;
-        self.file.flush().await?;
+        let encoded = next.encode(self.store_id());
+        for _ in 0..2 {
+            // If this write fails, the next commit must begin with the same slot.
+            self.file.write_superblock(self.first_superblock_slot.get(), &encoded).await?;
+            self.file.flush().await?;
+            self.first_superblock_slot.update(|slot| 1 - slot);
+        }
+        if let Some(unknown_pages) = unknown_pages {
+            self.damage.unknown_pages.replace(unknown_pages);
+        }
         self.file.extents.borrow_mut().mark_blobs_obsolete(next.sequence, change.obsolete);
         *self.current_superblock.borrow_mut() = next;
         self.release_retired_blobs();
@@ -104,13 +126,26 @@ impl<D: PageDevice> PageStore<D> {
         self.file.extents.borrow_mut().release(if is_wrong { change.obsolete } else { change.written_blobs });
     }
 
-    pub(super) async fn append_entry_lists(
+    pub(super) async fn append_entry_lists_twice(
         &self,
         lists: Vec<Blob>,
         change: &mut CommitBlobChanges,
     ) -> Result<Vec<BlobRef>, StoreError> {
-        let written = self.file.append(BlobKind::Index, &lists.iter().collect::<Vec<_>>(), 0).await?;
-        written.iter().for_each(|blob| self.node_cache.borrow_mut().remove(blob.offset));
+        self.append_entry_lists(lists, true, change).await
+    }
+
+    pub(super) async fn append_entry_lists(
+        &self,
+        lists: Vec<Blob>,
+        has_twin: bool,
+        change: &mut CommitBlobChanges,
+    ) -> Result<Vec<BlobRef>, StoreError> {
+        let lists: Vec<&Blob> = lists.iter().collect();
+        let written = self.file.append_copies(BlobKind::Index, &lists, 0, has_twin).await?;
+        for blob in &written {
+            self.node_cache.borrow_mut().remove(blob.offset);
+            self.damage.unreadable_nodes.borrow_mut().remove(&blob.offset);
+        }
         change.written_blobs.extend(&written);
         Ok(written)
     }
@@ -125,15 +160,16 @@ impl<D: PageDevice> PageStore<D> {
         let (mut edits, mut counts) = (Vec::with_capacity(staged.pages.len()), self.counts.get());
         let mut rest = staged.pages.iter();
         while rest.len() > 0 {
-            let entries =
-                rest.clone().take(MAX_CONCURRENT_READS).map(|(page, _)| self.entry(PageId::new(*page)));
+            let entries = rest.clone().take(MAX_CONCURRENT_READS).map(|(page, _)| self.look_up(*page));
             for (old, (page, (action, own))) in try_join_all(entries).await?.into_iter().zip(&mut rest) {
+                let old = old.entry();
                 let new = match action {
+                    UpdateAction::MarkUnknown => continue,
                     UpdateAction::ReplaceEntry => Some(*own),
                     UpdateAction::Remove => None,
                     UpdateAction::UpdateExisting(lsn) => {
-                        let old =
-                            old.filter(|old| old.lsn == *lsn).expect("an amended entry has not changed");
+                        let old = old.ok_or(StoreError::Corrupt(PageId::new(*page)))?;
+                        assert_eq!(old.lsn, *lsn, "an amended entry has not changed");
                         Some(PageEntry {
                             image: own.image.or(old.image),
                             delta: own.delta.or(old.delta),
@@ -157,16 +193,13 @@ impl<D: PageDevice> PageStore<D> {
         applied: &[(SegmentId, Lsn)],
         change: &mut CommitBlobChanges,
     ) -> Result<(), StoreError> {
-        if applied.is_empty() && !next.applied_lsn_table.iter().any(|blob| self.is_in_victim_extent(*blob)) {
-            return Ok(());
-        }
         let mut all = self.applied_lsns.borrow().clone();
         all.extend(applied.iter().copied());
         let rows: EntryList =
             all.into_iter().map(|(segment, lsn)| (segment.get(), PageEntry::from_lsn(lsn))).collect();
         change.obsolete.append(&mut next.applied_lsn_table);
         next.applied_lsn_table = self
-            .append_entry_lists(rows.chunks(APPLIED_LSNS_PER_BLOB).map(encode_list).collect(), change)
+            .append_entry_lists_twice(rows.chunks(ROWS_PER_TABLE_BLOB).map(encode_list).collect(), change)
             .await?;
         Ok(())
     }
@@ -175,14 +208,18 @@ impl<D: PageDevice> PageStore<D> {
         &self,
         next: &mut Superblock,
         edits: &[IndexEdit],
-        moved: &NodesToMove,
+        staged: &StagedUpdates,
         change: &mut CommitBlobChanges,
     ) -> Result<(), StoreError> {
+        let moved = &staged.nodes_to_move;
         let blobs = next.journal.len() + edits.len().div_ceil(MAX_JOURNAL_BLOB_ENTRIES);
-        let can_journal = next.applied_lsn_table.len() + blobs <= MAX_BLOB_REFS
+        let can_journal = next.applied_lsn_table.len() + next.unknown_page_table.len() + blobs
+            < MAX_BLOB_REFS
+            && !staged.rewrites_metadata
             && edits.iter().all(|(_, entry)| entry.is_some())
             && self.relocate_journal_blobs(next, change).await?;
-        // A journal blob takes a device block, as much as four leaves. Keep the journal from outgrowing a small tree.
+        // A copy of a journal blob takes a device block, as much as four leaves. Keep the journal from outgrowing a
+        // small tree.
         let most_blobs = ((self.counts.get().pages / (4 * FANOUT)) as usize).clamp(4, MAX_JOURNAL_BLOBS);
         if !can_journal || blobs > most_blobs {
             let (written, superfluous) = (change.written_blobs.len(), change.obsolete.len());
@@ -191,6 +228,7 @@ impl<D: PageDevice> PageStore<D> {
                 Err(StoreError::Full) if can_journal => self.release_written_blobs(CommitBlobChanges {
                     written_blobs: change.written_blobs.split_off(written),
                     obsolete: change.obsolete.split_off(superfluous),
+                    unlisted_pages: std::mem::take(&mut change.unlisted_pages),
                 }),
                 done => return done,
             }
@@ -198,7 +236,7 @@ impl<D: PageDevice> PageStore<D> {
         for some in edits.chunks(ENTRIES_PER_YIELD) {
             let entries: EntryList = inserted_entries(some).collect();
             let lists = entries.chunks(MAX_JOURNAL_BLOB_ENTRIES).map(encode_list).collect();
-            next.journal.extend(self.append_entry_lists(lists, change).await?);
+            next.journal.extend(self.append_entry_lists_twice(lists, change).await?);
         }
         let leaves = self.rewrite_level(next.tree, 1, &[], moved, change).await?;
         next.tree = self.rewrite_parents(next.tree, leaves, moved, change).await?;
@@ -216,7 +254,7 @@ impl<D: PageDevice> PageStore<D> {
             next.journal.iter_mut().filter(|at| self.is_in_victim_extent(**at)).collect();
         let read = try_join_all(moving.iter().map(|at| self.file.read(**at))).await?;
         let Some(blobs) = read.into_iter().collect() else { return Ok(false) };
-        for (at, copy) in moving.into_iter().zip(self.append_entry_lists(blobs, change).await?) {
+        for (at, copy) in moving.into_iter().zip(self.append_entry_lists_twice(blobs, change).await?) {
             change.obsolete.push(std::mem::replace(at, copy));
         }
         Ok(true)

@@ -7,6 +7,8 @@ use redoubt_page::put_varint;
 use super::blob::{Blob, BlobRef, Encoding};
 
 const MAGIC: &[u8] = b"RdLs";
+/// The bit that follows the two encodings of an entry. It is set if the first blob is stored twice.
+const TWIN_BIT: u8 = 1 << 4;
 
 /// Entries of a page store's index or of its table of applied LSNs, in ascending key order. The key is a page number,
 /// an index node number or a segment ID.
@@ -61,7 +63,8 @@ pub(super) fn encode_list(list: &[(u64, PageEntry)]) -> Blob {
         last = *key;
         put_varint(&mut out, entry.lsn.get());
         let bits = |blob: Option<BlobRef>| blob.map_or(0, |blob| blob.encoding as u8);
-        out.push(bits(entry.image) | bits(entry.delta) << 2);
+        let twin = if entry.image.is_some_and(|blob| blob.has_twin) { TWIN_BIT } else { 0 };
+        out.push(bits(entry.image) | bits(entry.delta) << 2 | twin);
         for blob in entry.blobs() {
             put_varint(&mut out, blob.offset);
             out.extend_from_slice(&blob.len.to_le_bytes());
@@ -77,13 +80,16 @@ pub(super) fn decode_list(bytes: &[u8]) -> Option<EntryList> {
         key = key.checked_add(take_varint(&mut rest).filter(|step| *step > 0 || list.is_empty())?)?;
         let mut entry = PageEntry::from_lsn(Lsn::new(take_varint(&mut rest)?));
         let [bits] = take(&mut rest)?;
-        for (blob, bits) in [(&mut entry.image, bits & 3), (&mut entry.delta, bits >> 2)] {
+        let image = (&mut entry.image, bits & 3, bits & TWIN_BIT != 0);
+        let delta = (&mut entry.delta, (bits & !TWIN_BIT) >> 2, false);
+        for (blob, bits, has_twin) in [image, delta] {
             if bits != 0 {
                 *blob = Some(BlobRef {
                     offset: take_varint(&mut rest)?,
                     len: u16::from_le_bytes(take(&mut rest)?),
                     checksum: u32::from_le_bytes(take(&mut rest)?),
                     encoding: Encoding::from_bits(bits)?,
+                    has_twin,
                 });
             }
         }
@@ -116,11 +122,12 @@ mod tests {
 
     #[test]
     fn a_page_entry_list_round_trips_and_damaged_input_does_not_panic() {
-        let blob = BlobRef { offset: u64::MAX, len: 9, checksum: 7, encoding: Encoding::Zstd };
+        let blob =
+            BlobRef { offset: u64::MAX, len: 9, checksum: 7, encoding: Encoding::Zstd, has_twin: false };
         let both = PageEntry { lsn: Lsn::MAX, image: Some(blob), delta: Some(blob) };
         let list = vec![
             (0, PageEntry::from_lsn(Lsn::new(3))),
-            (1, PageEntry::from_blob_ref(blob)),
+            (1, PageEntry::from_blob_ref(BlobRef { has_twin: true, ..blob })),
             (u64::MAX, both),
         ];
         let bytes = encode_list(&list).bytes;

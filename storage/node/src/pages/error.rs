@@ -7,10 +7,11 @@ use redoubt_page::PageId;
 /// An error from a page store operation.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// One page's stored data is corrupt. It can be repaired from a peer.
+    /// One page's stored data is corrupt, or the index has lost the page. It can be repaired from a peer.
     #[error("the stored image of page {0} is damaged")]
     Corrupt(PageId),
-    /// The page store's superblock or index is damaged, so no page can be found. The store can be rebuilt from peers.
+    /// Both copies of the superblock, the journal or a table are damaged, or the file is truncated. The store can be
+    /// rebuilt from peers.
     #[error("the page store is damaged: {0}")]
     Lost(&'static str),
     /// The device has no space for another image. Nothing was changed.

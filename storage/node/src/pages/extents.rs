@@ -100,7 +100,7 @@ impl ExtentAllocator {
             self.extents[extent].live_bytes += bytes;
             self.extents[extent].has_version_1_slots |= is_slot;
         }
-        self.live_bytes += u64::from(blob.len);
+        self.live_bytes += blob.span_bytes();
         self.version_1_slot_bytes += u64::from(blob.len) * u64::from(is_slot);
     }
 
@@ -112,7 +112,7 @@ impl ExtentAllocator {
                 *live_bytes = live_bytes.checked_sub(bytes).expect("a blob is freed once");
                 self.free_if_empty(extent);
             }
-            self.live_bytes -= u64::from(blob.len);
+            self.live_bytes -= blob.span_bytes();
             self.version_1_slot_bytes -=
                 u64::from(blob.len) * u64::from(blob.encoding == Encoding::Version1Slot);
         }

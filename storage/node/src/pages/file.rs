@@ -33,7 +33,19 @@ pub(super) struct BlobFile<D> {
 impl<D: PageDevice> BlobFile<D> {
     /// Reads a blob. Returns `None` if it is damaged.
     pub async fn read(&self, at: BlobRef) -> Result<Option<Blob>, StoreError> {
-        Ok(self.decrypt_and_verify(at, self.read_stored_bytes(at).await?))
+        Ok(self.read_all_copies(at).await?.0)
+    }
+
+    /// Reads every copy of a blob. Returns an intact one, if there is any, and whether any is damaged.
+    pub async fn read_all_copies(&self, at: BlobRef) -> Result<(Option<Blob>, bool), StoreError> {
+        let mut intact = None;
+        let mut has_damaged_copy = false;
+        for copy in at.copies() {
+            let blob = self.decrypt_and_verify(copy, self.read_stored_bytes(copy).await?);
+            has_damaged_copy |= blob.is_none();
+            intact = intact.or(blob);
+        }
+        Ok((intact, has_damaged_copy))
     }
 
     /// Reads several blobs through the device's bulk read path, which is meant for peers that are catching up.
@@ -55,11 +67,22 @@ impl<D: PageDevice> BlobFile<D> {
         blobs: &[&Blob],
         spare: usize,
     ) -> Result<Vec<BlobRef>, StoreError> {
+        self.append_copies(stream, blobs, spare, false).await
+    }
+
+    /// Like [`BlobFile::append`]. With `has_twin`, each blob is written twice, in different device blocks.
+    pub async fn append_copies(
+        &self,
+        stream: BlobKind,
+        blobs: &[&Blob],
+        spare: usize,
+        has_twin: bool,
+    ) -> Result<Vec<BlobRef>, StoreError> {
         let mut places = Vec::with_capacity(blobs.len());
         self.extents.borrow_mut().align_write_position(stream);
         let written = async {
             for blob in blobs {
-                places.push(self.allocate_blob(stream, blob, spare).await?);
+                places.push(self.allocate_blob(stream, blob, spare, has_twin).await?);
             }
             self.write(&places, blobs).await
         };
@@ -84,6 +107,7 @@ impl<D: PageDevice> BlobFile<D> {
             len,
             checksum,
             encoding: Encoding::Version1Slot,
+            has_twin: false,
         }
     }
 
@@ -163,15 +187,20 @@ impl<D: PageDevice> BlobFile<D> {
         stream: BlobKind,
         blob: &Blob,
         spare: usize,
+        has_twin: bool,
     ) -> Result<BlobRef, StoreError> {
         assert_ne!(blob.encoding, Encoding::Version1Slot, "slots are only read");
         let len = blob.bytes.len() + trailer_bytes(self.cipher.as_ref());
         let len = u16::try_from(len).expect("a blob is shorter than the smallest extent");
+        let checksum = crc32c::crc32c(&blob.bytes);
+        let unplaced = BlobRef { offset: 0, len, checksum, encoding: blob.encoding, has_twin };
+        if has_twin {
+            self.extents.borrow_mut().align_write_position(stream);
+        }
         loop {
-            let taken = self.extents.borrow_mut().allocate(stream, len.into(), spare);
+            let taken = self.extents.borrow_mut().allocate(stream, unplaced.span_bytes(), spare);
             if let Some(offset) = taken {
-                let at =
-                    BlobRef { offset, len, checksum: crc32c::crc32c(&blob.bytes), encoding: blob.encoding };
+                let at = BlobRef { offset, ..unplaced };
                 self.extents.borrow_mut().mark_live(at);
                 return Ok(at);
             }
@@ -191,7 +220,9 @@ impl<D: PageDevice> BlobFile<D> {
             }
             let mut buffer = IoBuf::zeroed((end - start) as usize);
             for (at, blob) in run.iter().zip(&mut blobs) {
-                self.encrypt(*at, &blob.bytes, &mut buffer[(at.offset - start) as usize..]);
+                for copy in at.copies() {
+                    self.encrypt(copy, &blob.bytes, &mut buffer[(copy.offset - start) as usize..]);
+                }
             }
             self.unflushed_bytes.set(self.unflushed_bytes.get() + buffer.len());
             writes.push(self.device.write_at(start, buffer));

@@ -55,6 +55,32 @@ pub(super) struct NodeRef {
     pub blob: BlobRef,
 }
 
+impl NodeRef {
+    /// Returns the pages below the node.
+    pub fn pages(self, tree: Tree) -> Range<u64> {
+        let count = tree.fanout().saturating_pow(self.level);
+        let end = PageId::MAX.get() + 1;
+        self.number.saturating_mul(count).min(end)..(self.number + 1).saturating_mul(count).min(end)
+    }
+}
+
+/// The result of looking up a key in the index.
+pub(super) enum Lookup {
+    Found(PageEntry),
+    Absent,
+    /// A node on the way to the key is unreadable.
+    Unknown,
+}
+
+impl Lookup {
+    pub fn entry(self) -> Option<PageEntry> {
+        if let Self::Found(entry) = self { Some(entry) } else { None }
+    }
+}
+
+/// An index node with its entries, or with `None` if it is unreadable.
+pub(super) type VisitedNode = (NodeRef, Option<Rc<EntryList>>);
+
 /// A traversal of the page store's index tree. It visits each tree node that overlaps a range of pages once, with the
 /// leaves in ascending order.
 pub(super) struct TreeWalk {
@@ -75,7 +101,7 @@ impl TreeWalk {
         &mut self,
         store: &PageStore<D>,
         page_count: usize,
-    ) -> Result<Option<Vec<(NodeRef, Rc<EntryList>)>>, StoreError> {
+    ) -> Result<Option<Vec<VisitedNode>>, StoreError> {
         let (tree, fanout) = (self.tree, self.tree.fanout());
         let most = page_count.div_ceil(fanout as usize).min(MAX_CONCURRENT_READS);
         let leaves = self.pending_nodes.iter().rev().take(most).take_while(|at| at.level == 1).count();
@@ -88,7 +114,7 @@ impl TreeWalk {
         for (at, node) in nodes.iter().filter(|(at, _)| at.level > 1) {
             let level = at.level - 1;
             let first_page = |number: u64| number.saturating_mul(fanout.saturating_pow(level));
-            for &(number, child) in node.iter().rev() {
+            for &(number, child) in node.iter().flat_map(|node| node.iter()).rev() {
                 if first_page(number) < self.pages.end && first_page(number + 1) > self.pages.start {
                     self.pending_nodes.extend(child.image.map(|blob| NodeRef { level, number, blob }));
                 }
@@ -101,25 +127,21 @@ impl TreeWalk {
 impl<D: PageDevice> PageStore<D> {
     /// Looks up the entry for `key` at a level of the index tree: a page's entry if `level` is 0, and otherwise an
     /// index node's.
-    pub(super) async fn find_entry(
-        &self,
-        tree: Tree,
-        level: u32,
-        key: u64,
-    ) -> Result<Option<PageEntry>, StoreError> {
+    pub(super) async fn find_entry(&self, tree: Tree, level: u32, key: u64) -> Result<Lookup, StoreError> {
         let number_at = |above: u32| key / tree.fanout().saturating_pow(above - level);
         if level > tree.height || number_at(tree.height) > 0 {
-            return Ok(None);
+            return Ok(Lookup::Absent);
         }
         let mut entry = tree.root.map(PageEntry::from_blob_ref);
         for above in (level + 1..=tree.height).rev() {
-            let Some(blob) = entry.and_then(|entry| entry.image) else { return Ok(None) };
+            let Some(blob) = entry.and_then(|entry| entry.image) else { return Ok(Lookup::Absent) };
             let node =
                 self.read_node(tree, NodeRef { level: above, number: number_at(above), blob }, true).await?;
+            let Some(node) = node else { return Ok(Lookup::Unknown) };
             entry =
                 node.binary_search_by_key(&number_at(above - 1), |(key, _)| *key).ok().map(|at| node[at].1);
         }
-        Ok(entry)
+        Ok(entry.map_or(Lookup::Absent, Lookup::Found))
     }
 
     /// Applies sorted edits to one level of the page store's index tree, and writes the changed tree nodes. Returns the
@@ -142,10 +164,12 @@ impl<D: PageDevice> PageStore<D> {
         for batch in nodes.chunks(MAX_CONCURRENT_READS) {
             let edited = batch.iter().map(|(number, edits)| self.edit_node(tree, level, *number, edits));
             let edited = try_join_all(edited).await?;
-            let lists = edited.iter().filter(|(_, list)| !list.is_empty()).map(|(_, list)| encode_list(list));
-            let mut written = self.append_entry_lists(lists.collect(), change).await?.into_iter();
-            for ((number, _), (old, list)) in batch.iter().zip(edited) {
+            let kept = edited.iter().filter(|node| !node.entries.is_empty());
+            let lists = kept.map(|node| encode_list(&node.entries)).collect();
+            let mut written = self.append_entry_lists(lists, level > 1, change).await?.into_iter();
+            for ((number, _), EditedNode { old, unlisted_pages, entries: list }) in batch.iter().zip(edited) {
                 change.obsolete.extend(old);
+                change.unlisted_pages.insert(unlisted_pages);
                 parents
                     .push((*number, list.first().and_then(|_| written.next()).map(PageEntry::from_blob_ref)));
             }
@@ -178,47 +202,95 @@ impl<D: PageDevice> PageStore<D> {
         })
     }
 
-    /// Returns an index node's current location, if the node exists, and its entries after applying `edits`.
+    /// Applies `edits` to an index node's entries. A node that is unreadable starts from none.
     async fn edit_node(
         &self,
         tree: Tree,
         level: u32,
         number: u64,
         edits: &[IndexEdit],
-    ) -> Result<(Option<BlobRef>, EntryList), StoreError> {
-        let old = self.find_entry(tree, level, number).await?.and_then(|entry| entry.image);
-        let mut entries: BTreeMap<u64, PageEntry> = match old {
-            Some(blob) => {
-                self.read_node(tree, NodeRef { level, number, blob }, false).await?.iter().copied().collect()
+    ) -> Result<EditedNode, StoreError> {
+        // An unreadable node further up is dropped when its own level is rewritten.
+        let old = self.find_entry(tree, level, number).await?.entry().and_then(|entry| entry.image);
+        let mut entries: BTreeMap<u64, PageEntry> = BTreeMap::new();
+        let mut unlisted_pages = 0..0;
+        if let Some(at) = old.map(|blob| NodeRef { level, number, blob }) {
+            match self.read_node(tree, at, false).await? {
+                Some(node) => entries = node.iter().copied().collect(),
+                None => unlisted_pages = at.pages(tree),
             }
-            None => BTreeMap::new(),
-        };
+        }
         for (key, entry) in edits {
             match entry {
                 Some(entry) => entries.insert(*key, *entry),
                 None => entries.remove(key),
             };
         }
-        Ok((old, entries.into_iter().collect()))
+        Ok(EditedNode { old, unlisted_pages, entries: entries.into_iter().collect() })
     }
 
+    /// Returns an index node's entries, or `None` if it is unreadable.
     async fn read_node(
         &self,
         tree: Tree,
         at: NodeRef,
         should_cache: bool,
-    ) -> Result<Rc<EntryList>, StoreError> {
+    ) -> Result<Option<Rc<EntryList>>, StoreError> {
         if let Some(node) = self.node_cache.borrow_mut().get(at.blob.offset) {
-            return Ok(Rc::clone(node));
+            return Ok(Some(Rc::clone(node)));
+        }
+        let is_unreadable = || self.damage.unreadable_nodes.borrow().contains(&at.blob.offset);
+        if is_unreadable() {
+            return Ok(None);
+        }
+        let (mut node, mut has_damaged_copy) = self.read_entry_list(at.blob).await?;
+        if node.is_none() {
+            // A device that fails every read may recover, so nothing must be dropped for that.
+            if self.read_superblocks().await?.iter().all(Option::is_none) {
+                return Err(StoreError::Lost("neither an index node nor a superblock can be read"));
+            }
+            (node, has_damaged_copy) = self.read_entry_list(at.blob).await?;
+        }
+        // A concurrent read may have failed.
+        if is_unreadable() {
+            return Ok(None);
         }
         let belongs =
             |(key, _): &(u64, PageEntry)| key / tree.fanout() == at.number && PageId::try_new(*key).is_some();
-        let node = self.read_entry_list(at.blob).await?.filter(|node| node.iter().all(belongs));
-        let node = Rc::new(node.ok_or(StoreError::Lost("a node of the page index"))?);
-        // Do not cache a version 1 leaf, which takes sixteen times as much memory.
-        if should_cache && (at.level > 1 || tree.fanout() == FANOUT) {
-            self.node_cache.borrow_mut().insert(at.blob.offset, Rc::clone(&node));
+        let node = node.filter(|node| node.iter().all(belongs)).map(Rc::new);
+        let is_damaged = has_damaged_copy || node.is_none();
+        if is_damaged || at.level > 1 && !at.blob.has_twin {
+            self.schedule_node_rewrite(tree, at, is_damaged);
+        }
+        match &node {
+            None => {
+                self.node_cache.borrow_mut().remove(at.blob.offset);
+                self.damage.unreadable_nodes.borrow_mut().insert(at.blob.offset);
+            }
+            // Do not cache a version 1 leaf, which takes sixteen times as much memory.
+            Some(node) if should_cache && (at.level > 1 || tree.fanout() == FANOUT) => {
+                self.node_cache.borrow_mut().insert(at.blob.offset, Rc::clone(node));
+            }
+            Some(_) => {}
         }
         Ok(node)
     }
+
+    fn schedule_node_rewrite(&self, tree: Tree, at: NodeRef, is_damaged: bool) {
+        // The next commit replaces all of a version 1 index.
+        let is_new = match tree.fanout() {
+            FANOUT => self.damage.nodes_to_rewrite.borrow_mut().insert((at.level, at.number)),
+            _ => !self.damage.must_rewrite_metadata.replace(true),
+        };
+        self.damage.found_count.update(|count| count + u64::from(is_damaged && is_new));
+    }
+}
+
+/// An index node that a commit replaces.
+struct EditedNode {
+    /// The node's current location, if it exists.
+    old: Option<BlobRef>,
+    /// The pages below the node if it is unreadable, and otherwise none.
+    unlisted_pages: Range<u64>,
+    entries: EntryList,
 }

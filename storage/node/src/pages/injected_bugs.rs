@@ -17,6 +17,8 @@ pub enum StoreBug {
     SpaceFreedDuringRead,
     /// During a format migration, the old index is freed before the new one is current.
     MigrationFreesEarly,
+    /// An unreadable index node is dropped without recording its pages as unknown.
+    DroppedLeafForgotten,
 }
 
 impl<D> PageStore<D> {

@@ -16,6 +16,7 @@ use super::error::StoreError;
 use super::file::BlobFile;
 use super::index::{FANOUT, Tree, TreeWalk};
 use super::injected_bugs::StoreBug;
+use super::staging::StagedUpdates;
 use super::store::PageStore;
 use super::superblock::{Superblock, is_valid_slot};
 use crate::log::bytes::{u32_at, u64_at};
@@ -62,8 +63,14 @@ impl<D: PageDevice> PageStore<D> {
             return Ok(());
         }
         let mut change = CommitBlobChanges::default();
-        match self.copy_index(old.tree, &mut change).await {
-            Ok(tree) => self.install_superblock(Superblock { tree, ..old }, change).await,
+        let copied = async {
+            let mut next = Superblock { tree: self.copy_index(old.tree, &mut change).await?, ..old };
+            let unknown =
+                self.write_unknown_page_table(&mut next, &StagedUpdates::default(), &mut change).await?;
+            Ok((next, unknown))
+        };
+        match copied.await {
+            Ok((next, unknown)) => self.install_superblock(next, unknown, change).await,
             Err(error) => {
                 self.release_written_blobs(change);
                 Err(error)
@@ -77,6 +84,10 @@ impl<D: PageDevice> PageStore<D> {
         while let Some(nodes) = walk.next(self, usize::MAX).await? {
             for (at, node) in nodes {
                 change.obsolete.push(at.blob);
+                let Some(node) = node else {
+                    change.unlisted_pages.insert(at.pages(old));
+                    continue;
+                };
                 pages
                     .extend(node.iter().filter(|_| at.level == 1).map(|(page, entry)| (*page, Some(*entry))));
             }

@@ -12,6 +12,7 @@ use super::error::StoreError;
 use super::extents::{BlobKind, RESERVED_FREE_EXTENTS};
 use super::index::NodesToMove;
 use super::injected_bugs::StoreBug;
+use super::ranges::PageRanges;
 use super::store::PageStore;
 use crate::signal::yield_now;
 
@@ -26,6 +27,8 @@ pub(super) enum UpdateAction {
     /// update replaces it.
     UpdateExisting(Lsn),
     Remove,
+    /// Record the page as unknown. Its entry stays, but is not read any more.
+    MarkUnknown,
 }
 
 /// A change to one page. It is compressed once, and can then be written to any number of page stores.
@@ -60,6 +63,11 @@ impl PageUpdate {
         Self { action: UpdateAction::Remove, ..Self::discard(page, Lsn::ZERO) }
     }
 
+    /// Creates an update that records a page as unknown, because its current contents cannot be had.
+    pub fn unknown(page: PageId) -> Self {
+        Self { action: UpdateAction::MarkUnknown, ..Self::discard(page, Lsn::ZERO) }
+    }
+
     /// Whether the update writes a delta, that is, log records to apply to the existing image.
     pub fn is_delta(&self) -> bool {
         self.delta.is_some()
@@ -78,12 +86,21 @@ pub struct StagedUpdates {
     /// was newly written for its page.
     pub(super) pages: BTreeMap<u64, (UpdateAction, PageEntry)>,
     pub(super) nodes_to_move: NodesToMove,
+    /// The pages that become unknown, unless they are in `pages`.
+    pub(super) unknown_pages: PageRanges,
+    /// The unknown pages that turn out to be absent, unless they are in `pages`.
+    pub(super) absent_pages: PageRanges,
+    /// Whether the journal and the tables are written again even if they do not change.
+    pub(super) rewrites_metadata: bool,
 }
 
 impl StagedUpdates {
     /// Whether nothing was staged.
     pub fn is_empty(&self) -> bool {
-        self.pages.is_empty() && self.nodes_to_move.is_empty()
+        self.pages.is_empty()
+            && self.nodes_to_move.is_empty()
+            && self.unknown_pages.is_empty()
+            && self.absent_pages.is_empty()
     }
 }
 

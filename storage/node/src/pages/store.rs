@@ -12,17 +12,20 @@ use std::rc::Rc;
 use futures_util::future::{join, try_join_all};
 use redoubt_crypto::Cipher;
 use redoubt_io::PageDevice;
-use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, apply, records};
+use redoubt_page::{Lsn, Page, PageId, apply, records};
 use redoubt_protocol::SegmentId;
 
 use super::blob::{Blob, BlobRef, Encoding};
 use super::cleaner::GcPassProgress;
+use super::damage::StoreDamage;
 use super::entry::{EntryList, PageEntry, decode_list};
 use super::error::StoreError;
 use super::extents::ExtentAllocator;
 use super::file::BlobFile;
-use super::index::{NodeRef, TreeWalk};
+use super::index::{Lookup, NodeRef, TreeWalk};
 use super::injected_bugs::StoreBug;
+use super::ranges::PageRanges;
+use super::sample::PageSample;
 use super::superblock::Superblock;
 use crate::lru::Lru;
 use crate::page_work::PageJobPool;
@@ -60,6 +63,16 @@ impl PageCounts {
     }
 }
 
+/// A part of the index.
+pub(super) struct IndexScan {
+    /// The entries in ascending order, including the outdated ones of unknown pages.
+    pub entries: Vec<(PageId, PageEntry)>,
+    /// The nodes of the tree that were read to find them.
+    pub nodes: Vec<NodeRef>,
+    /// The pages below those of the nodes that are unreadable.
+    pub unreadable_pages: PageRanges,
+}
+
 /// The store of one node's pages. One task changes it, and any number read it.
 pub struct PageStore<D> {
     pub(super) file: BlobFile<D>,
@@ -76,6 +89,11 @@ pub struct PageStore<D> {
     pub(super) last_no_op_gc_sequence: Cell<Option<u64>>,
     /// Whether holes can be punched in the file. False once the file system has reported that it does not support them.
     pub(super) can_punch_holes: Cell<bool>,
+    pub(super) damage: StoreDamage,
+    /// The superblock that a commit writes first. The other one is intact, and at least as recent.
+    pub(super) first_superblock_slot: Cell<u32>,
+    may_have_fallen_back: bool,
+    page_sample: RefCell<PageSample>,
     pub(super) injected_bug: Option<StoreBug>,
     reader_counts: Rc<RefCell<BTreeMap<u64, u32>>>,
 }
@@ -106,9 +124,9 @@ impl<D: PageDevice> PageStore<D> {
     pub async fn create(device: D, store_id: u64, options: StoreOptions) -> Result<Self, StoreError> {
         let store = Self::empty(device, store_id, options);
         store.file.device.grow(store.file.fixed_slot_ref(1, 0).end_offset()).await?;
-        // The other superblock may be left over from an earlier use of the file, and must not be chosen.
-        store.file.write_superblock(1, &[0; PAGE_BYTES]).await?;
-        store.file.write_superblock(0, &Superblock::default().encode(store_id)).await?;
+        for slot in [0, 1] {
+            store.file.write_superblock(slot, &Superblock::default().encode(store_id)).await?;
+        }
         store.file.flush().await?;
         store.scan_index_for_free_space().await?;
         Ok(store)
@@ -118,33 +136,52 @@ impl<D: PageDevice> PageStore<D> {
     /// before changing it.
     ///
     /// # Errors
-    /// `Lost` when neither superblock is valid for this store, and `Io` when the device fails.
+    /// `Lost` when no copy of the superblock, the journal or a table is valid, and `Io` when the device fails.
     pub async fn open(device: D, store_id: u64, options: StoreOptions) -> Result<Self, StoreError> {
-        let store = Self::empty(device, store_id, options);
-        let both = try_join_all([0, 1].map(|turn| store.file.read_superblock(turn))).await?;
-        let whole = both.iter().flatten().filter_map(|bytes| Superblock::decode(bytes, &store.file));
-        let newest = whole.max_by_key(|superblock| superblock.sequence);
+        let mut store = Self::empty(device, store_id, options);
+        let both = store.read_superblocks().await?;
+        let [first, second] = both.each_ref().map(|found| found.as_ref().map(|found| found.sequence));
+        let newest = both.into_iter().flatten().max_by_key(|superblock| superblock.sequence);
         let newest = newest.ok_or(StoreError::Lost("neither superblock can be read"))?;
-        for rows in
-            try_join_all(newest.applied_lsn_table.iter().map(|blob| store.read_entry_list(*blob))).await?
-        {
-            let rows = rows.ok_or(StoreError::Lost("the table of applied records"))?;
-            store
-                .applied_lsns
-                .borrow_mut()
-                .extend(rows.iter().map(|(key, row)| (SegmentId::new(*key), row.lsn)));
+        store.first_superblock_slot.set(u32::from(second < first));
+        store.damage.must_rewrite_metadata.set(first != second || newest.is_written_once);
+        store.may_have_fallen_back = newest.is_written_once && first.min(second).is_none();
+        let applied = store.read_lists(&newest.applied_lsn_table, "the table of applied records").await?;
+        *store.applied_lsns.get_mut() =
+            applied.iter().map(|(key, row)| (SegmentId::new(*key), row.lsn)).collect();
+        let unknown = store.read_lists(&newest.unknown_page_table, "the table of unknown pages").await?;
+        let end = PageId::MAX.get() + 1;
+        *store.damage.unknown_pages.get_mut() =
+            unknown.iter().map(|(start, row)| *start..row.lsn.get().min(end)).collect();
+        let journal = store.read_lists(&newest.journal, "the journal of the page index").await?;
+        if journal.iter().any(|(page, _)| PageId::try_new(*page).is_none()) {
+            return Err(StoreError::Lost("the journal of the page index"));
         }
-        for blobs in newest.journal.chunks(MAX_CONCURRENT_READS) {
-            for list in try_join_all(blobs.iter().map(|blob| store.read_entry_list(*blob))).await? {
-                let list = list.filter(|list| list.iter().all(|(page, _)| PageId::try_new(*page).is_some()));
-                store
-                    .journal
-                    .borrow_mut()
-                    .extend(list.ok_or(StoreError::Lost("the journal of the page index"))?);
+        store.journal.get_mut().extend(journal);
+        *store.current_superblock.get_mut() = newest;
+        Ok(store)
+    }
+
+    pub(super) async fn read_superblocks(&self) -> Result<[Option<Superblock>; 2], StoreError> {
+        let (first, second) = join(self.file.read_superblock(0), self.file.read_superblock(1)).await;
+        Ok([first?, second?].map(|bytes| Superblock::decode(&bytes?, &self.file)))
+    }
+
+    /// Reads and concatenates the lists of the journal or of a table.
+    async fn read_lists(&self, blobs: &[BlobRef], name: &'static str) -> Result<EntryList, StoreError> {
+        let mut rows = EntryList::new();
+        for blobs in blobs.chunks(MAX_CONCURRENT_READS) {
+            for list in try_join_all(blobs.iter().map(|blob| self.read_metadata_list(*blob))).await? {
+                rows.extend(list.ok_or(StoreError::Lost(name))?);
             }
         }
-        *store.current_superblock.borrow_mut() = newest;
-        Ok(store)
+        Ok(rows)
+    }
+
+    /// Whether the store may have been opened at the commit before its last. That can happen only if it was last
+    /// written by a release up to 0.6.0, and one of its superblocks is unreadable.
+    pub fn may_have_fallen_back(&self) -> bool {
+        self.may_have_fallen_back
     }
 
     fn empty(device: D, store_id: u64, options: StoreOptions) -> Self {
@@ -168,6 +205,10 @@ impl<D: PageDevice> PageStore<D> {
             sweep: Cell::default(),
             last_no_op_gc_sequence: Cell::default(),
             can_punch_holes: Cell::new(true),
+            damage: StoreDamage::default(),
+            first_superblock_slot: Cell::default(),
+            may_have_fallen_back: false,
+            page_sample: RefCell::default(),
             injected_bug: None,
             reader_counts: Rc::default(),
         }
@@ -178,43 +219,39 @@ impl<D: PageDevice> PageStore<D> {
         self.file.store_id
     }
 
-    /// The numbers of all stored pages, ascending.
+    /// The numbers of all stored pages that are not unknown, ascending.
     ///
     /// # Errors
-    /// `Lost` when a node of the index cannot be read.
+    /// When the device fails.
     pub async fn page_ids(&self) -> Result<Vec<PageId>, StoreError> {
-        const BATCH_PAGES: usize = 4096;
-        let mut pages: Vec<PageId> = Vec::new();
-        loop {
-            let more = self
-                .page_ids_in_range(pages.last().map_or(0, |last| last.get() + 1)..u64::MAX, BATCH_PAGES)
-                .await?;
-            pages.extend(&more);
-            if more.len() < BATCH_PAGES {
-                return Ok(pages);
-            }
-        }
+        Ok(self.list_pages(0..u64::MAX, usize::MAX >> 1).await?.stored)
     }
 
-    /// Returns the IDs of up to `limit` stored pages in a range, in ascending order.
+    /// Returns, in ascending order, the first `limit` pages of a range that are stored or unknown.
     ///
     /// # Errors
-    /// `Lost` when an index node cannot be read.
+    /// When the device fails.
     pub async fn page_ids_in_range(
         &self,
         range: Range<u64>,
         limit: usize,
     ) -> Result<Vec<PageId>, StoreError> {
-        Ok(self.scan(range, limit).await?.0.into_iter().map(|(page, _)| page).collect())
+        let listing = self.list_pages(range, limit).await?;
+        let mut pages = listing.stored;
+        pages.extend(listing.unknown.iter().flatten().take(limit).map(PageId::new));
+        pages.sort_unstable();
+        pages.truncate(limit);
+        Ok(pages)
     }
 
-    /// Returns the index entries of the first `limit` pages in a range of page IDs, and the index tree nodes that were
-    /// read to find them.
-    pub(super) async fn scan(
-        &self,
-        range: Range<u64>,
-        limit: usize,
-    ) -> Result<(Vec<(PageId, PageEntry)>, Vec<NodeRef>), StoreError> {
+    /// Returns a page that was stored when `scan_index_for_free_space` ran. Consecutive values of `turn` give pages
+    /// that are spread evenly over the store.
+    pub fn sampled_page(&self, turn: u64) -> Option<u64> {
+        self.page_sample.borrow().choose(turn)
+    }
+
+    /// Returns the index entries of the first `limit` pages in a range of page IDs.
+    pub(super) async fn scan(&self, range: Range<u64>, limit: usize) -> Result<IndexScan, StoreError> {
         let _reading = self.read_guard();
         let mut entries: EntryList = self
             .journal
@@ -224,23 +261,29 @@ impl<D: PageDevice> PageStore<D> {
             .map(|(page, entry)| (*page, *entry))
             .collect();
         entries.retain(|(page, _)| *page < range.end);
-        let mut walk = TreeWalk::new(self.current_superblock.borrow().tree, range.clone());
+        let tree = self.current_superblock.borrow().tree;
+        let mut walk = TreeWalk::new(tree, range.clone());
+        let mut unreadable_pages = PageRanges::default();
         let (enough, mut visited) = (limit.saturating_add(entries.len()), Vec::new());
         while entries.len() < enough
             && let Some(nodes) = walk.next(self, enough - entries.len()).await?
         {
             for (at, node) in nodes {
-                entries.extend(node.iter().filter(|(page, _)| at.level == 1 && range.contains(page)));
+                match node {
+                    Some(node) => {
+                        entries.extend(node.iter().filter(|(page, _)| at.level == 1 && range.contains(page)))
+                    }
+                    None => unreadable_pages.insert(at.pages(tree)),
+                }
                 visited.push(at);
             }
         }
         // The sort is stable, so the journal's entry for a page wins over the tree's.
         entries.sort_by_key(|(page, _)| *page);
         entries.dedup_by_key(|(page, _)| *page);
-        Ok((
-            entries.into_iter().take(limit).map(|(page, entry)| (PageId::new(page), entry)).collect(),
-            visited,
-        ))
+        let entries =
+            entries.into_iter().take(limit).map(|(page, entry)| (PageId::new(page), entry)).collect();
+        Ok(IndexScan { entries, nodes: visited, unreadable_pages })
     }
 
     /// Returns the sequence number of the page store's latest durable commit (an atomic update of its pages).
@@ -296,13 +339,24 @@ impl<D: PageDevice> PageStore<D> {
     /// Returns a page's index entry.
     ///
     /// # Errors
-    /// `Lost` when an index node cannot be read.
+    /// `Corrupt` when the page is unknown.
     pub async fn entry(&self, page: PageId) -> Result<Option<PageEntry>, StoreError> {
-        if let Some(entry) = self.journal.borrow().get(&page.get()) {
-            return Ok(Some(*entry));
+        if self.is_unknown(page) {
+            return Err(StoreError::Corrupt(page));
+        }
+        match self.look_up(page.get()).await? {
+            Lookup::Unknown => Err(StoreError::Corrupt(page)),
+            known => Ok(known.entry()),
+        }
+    }
+
+    /// Looks up a page in the journal and the tree, even if it is recorded as unknown.
+    pub(super) async fn look_up(&self, page: u64) -> Result<Lookup, StoreError> {
+        if let Some(entry) = self.journal.borrow().get(&page) {
+            return Ok(Lookup::Found(*entry));
         }
         let (_reading, tree) = (self.read_guard(), self.current_superblock.borrow().tree);
-        self.find_entry(tree, 0, page.get()).await
+        self.find_entry(tree, 0, page).await
     }
 
     /// Returns a guard that keeps all currently live blobs from being overwritten.
@@ -347,26 +401,31 @@ impl<D: PageDevice> PageStore<D> {
         self.file.read(at).await?.ok_or(StoreError::Corrupt(page)).map(Some)
     }
 
-    /// Reads the list of page index entries stored in the blob at `at`. Returns `None` if it is damaged.
-    pub(super) async fn read_entry_list(&self, at: BlobRef) -> Result<Option<EntryList>, StoreError> {
-        Ok(self.file.read(at).await?.and_then(|blob| match blob.encoding {
+    /// Reads the list of page index entries stored in the blob at `at`. Returns `None` if no copy is
+    /// intact, and also whether any copy is damaged.
+    pub(super) async fn read_entry_list(&self, at: BlobRef) -> Result<(Option<EntryList>, bool), StoreError> {
+        let (blob, has_damaged_copy) = self.file.read_all_copies(at).await?;
+        let list = blob.and_then(|blob| match blob.encoding {
             Encoding::Version1Slot => self.file.decode_version_1_entry_list(&blob.bytes),
             Encoding::Plain | Encoding::Zstd => decode_list(&blob.into_contents()?),
-        }))
+        });
+        Ok((list, has_damaged_copy))
     }
 
     /// Walks the index to find the free space, reading about 20 bytes of index per page. Must be called once, before
     /// the first change to the store.
     ///
     /// # Errors
-    /// `Lost` when an index node cannot be read.
+    /// `Lost` when the file is truncated.
     pub async fn scan_index_for_free_space(&self) -> Result<(), StoreError> {
         let mut extents =
             ExtentAllocator::new(self.file.extents.borrow().extent_bytes, self.file.device.len_bytes());
         let mut mark = |blob: BlobRef| self.file.file_range(blob).map(|_| extents.mark_live(blob));
         let mut counts = PageCounts::default();
         self.current_superblock.borrow().table_and_journal_blobs().try_for_each(&mut mark)?;
-        for entry in self.journal.borrow().values() {
+        let mut sample = PageSample::default();
+        for (page, entry) in self.journal.borrow().iter() {
+            sample.add(*page);
             counts.replace_entry(None, Some(*entry));
             entry.blobs().try_for_each(&mut mark)?;
         }
@@ -375,8 +434,10 @@ impl<D: PageDevice> PageStore<D> {
             let journal = self.journal.borrow();
             for (at, node) in nodes {
                 mark(at.blob)?;
-                for (_, entry) in node.iter().filter(|(page, _)| at.level == 1 && !journal.contains_key(page))
+                let entries = node.iter().flat_map(|node| node.iter());
+                for (page, entry) in entries.filter(|(page, _)| at.level == 1 && !journal.contains_key(page))
                 {
+                    sample.add(*page);
                     counts.replace_entry(None, Some(*entry));
                     entry.blobs().try_for_each(&mut mark)?;
                 }
@@ -385,6 +446,7 @@ impl<D: PageDevice> PageStore<D> {
         extents.free_unmarked_extents();
         *self.file.extents.borrow_mut() = extents;
         self.counts.set(counts);
+        self.page_sample.replace(sample);
         Ok(())
     }
 }

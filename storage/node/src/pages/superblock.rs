@@ -1,8 +1,8 @@
 //! A page store's two superblocks. Writing one atomically commits a set of new pages, together with the LSN up to which
 //! each segment's records are applied to them.
 //!
-//! They are written alternately. The valid one with the higher sequence number is current. The other holds the previous
-//! state, and is not touched until the next commit.
+//! A commit writes one, flushes, and then writes the other, so a crash leaves at least one intact. The valid one with
+//! the higher sequence number is current. Before version 3, a commit wrote only the older of the two.
 
 use redoubt_io::PageDevice;
 use redoubt_page::PAGE_BYTES;
@@ -13,10 +13,10 @@ use super::index::{MAX_HEIGHT, Tree};
 use crate::log::bytes::{u32_at, u64_at};
 
 const MAGIC: &[u8; 4] = b"RdSb";
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 const BLOB_REFS_OFFSET: usize = 64;
-/// The maximum number of blobs that a page store's superblock can refer to, for its journal and its table of applied
-/// LSNs together.
+/// The maximum number of blobs that a page store's superblock can refer to, for its journal and its tables
+/// together.
 pub(super) const MAX_BLOB_REFS: usize = (PAGE_BYTES - BLOB_REFS_OFFSET) / BLOB_REF_BYTES;
 
 /// The root record of a page store. It locates the store's index and other metadata as of one atomic update of the
@@ -32,16 +32,20 @@ pub(super) struct Superblock {
     /// The blobs of the page store's journal, oldest first. Their index entries take precedence over those in the index
     /// tree.
     pub journal: Vec<BlobRef>,
+    /// The blobs of the table of unknown pages. Each row is a range, with its end in the place of an LSN.
+    pub unknown_page_table: Vec<BlobRef>,
+    /// Whether the superblock is of an earlier version, whose commits did not write it twice.
+    pub is_written_once: bool,
 }
 
 impl Superblock {
     /// Encodes the superblock in its on-disk format.
     ///
     /// # Panics
-    /// When there are more than a million segments in one store.
+    /// When it has more than `MAX_BLOB_REFS` references.
     pub fn encode(&self, store_id: u64) -> Vec<u8> {
         assert!(
-            self.applied_lsn_table.len() + self.journal.len() <= MAX_BLOB_REFS,
+            self.table_and_journal_blobs().count() <= MAX_BLOB_REFS,
             "a superblock has room for its references"
         );
         let mut out = vec![0; 4];
@@ -50,7 +54,7 @@ impl Superblock {
         out.extend([store_id, self.sequence].map(u64::to_le_bytes).as_flattened());
         out.extend(self.tree.root.map_or([0; BLOB_REF_BYTES], BlobRef::encode));
         out.extend(
-            [&self.applied_lsn_table, &self.journal]
+            [&self.applied_lsn_table, &self.journal, &self.unknown_page_table]
                 .map(|refs| (refs.len() as u32).to_le_bytes())
                 .as_flattened(),
         );
@@ -68,7 +72,9 @@ impl Superblock {
             return None;
         }
         let count = |at: usize| u32_at(bytes, at) as usize;
-        let (root, applied_lsn_table, journal) = match u32_at(bytes, 8) {
+        let version = u32_at(bytes, 8);
+        let mut unknown_page_table = Vec::new();
+        let (root, applied_lsn_table, journal) = match version {
             1 => {
                 let refs =
                     bytes[BLOB_REFS_OFFSET..].chunks(8).map(|bytes| file.decode_version_1_blob_ref(bytes));
@@ -78,21 +84,30 @@ impl Superblock {
                     Vec::new(),
                 )
             }
-            VERSION => {
+            2 | VERSION => {
                 let mut refs = bytes[BLOB_REFS_OFFSET..].chunks(BLOB_REF_BYTES).map(BlobRef::decode);
                 let table = refs.by_ref().take(count(48)).collect::<Option<_>>()?;
-                (BlobRef::decode(&bytes[32..]), table, refs.take(count(52)).collect::<Option<_>>()?)
+                let journal = refs.by_ref().take(count(52)).collect::<Option<_>>()?;
+                unknown_page_table = refs.take(count(56)).collect::<Option<_>>()?;
+                (BlobRef::decode(&bytes[32..]), table, journal)
             }
             _ => return None,
         };
         let tree = Tree { root, height: u32_at(bytes, 12) };
         let is_sound = tree.height <= MAX_HEIGHT && root.is_some() == (tree.height > 0);
-        is_sound.then_some(Self { sequence: u64_at(bytes, 24), tree, applied_lsn_table, journal })
+        is_sound.then_some(Self {
+            sequence: u64_at(bytes, 24),
+            tree,
+            applied_lsn_table,
+            journal,
+            unknown_page_table,
+            is_written_once: version < VERSION,
+        })
     }
 
-    /// Returns the locations in the page file of the table of applied LSNs, and of the journal of recent index entries.
+    /// Returns the locations in the page file of the two tables, and of the journal of recent index entries.
     pub fn table_and_journal_blobs(&self) -> impl Iterator<Item = BlobRef> {
-        self.applied_lsn_table.iter().chain(&self.journal).copied()
+        self.applied_lsn_table.iter().chain(&self.journal).chain(&self.unknown_page_table).copied()
     }
 }
 

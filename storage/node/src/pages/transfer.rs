@@ -92,6 +92,9 @@ pub fn to_checksummed_page(stored: &StoredPage) -> Option<Page> {
 impl PageUpdate {
     /// Creates an update that replaces a page with a peer's copy. Returns `None` if that copy is damaged.
     pub(crate) fn from_peer(stored: &StoredPage) -> Option<Self> {
+        if stored.is_unknown() {
+            return Some(Self::unknown(stored.page));
+        }
         if stored.image.as_ref().is_some_and(|image| !image.is_compressed) {
             // Release 0.3.0 sends every page uncompressed.
             return to_checksummed_page(stored).as_ref().map(Self::from_full_image);

@@ -102,7 +102,7 @@ impl<S: Storage> Shard<S> {
                     self.publish_statuses();
                 }
                 self.request_repair_pages(round);
-                self.signal_reset_if_safe();
+                self.probe_peers_for_pages();
             }
             CatchUpAction::WakeBackgroundWorker => self.background_loop_wakeup.set(),
         }

@@ -16,7 +16,7 @@ use crate::log::position::LogId;
 use crate::log::ring::{Log, LogConfig, MIN_CHUNK_BYTES};
 use crate::pages::store::PageStore;
 
-pub(super) const IDENTITY_FILE_NAME: &str = "shard";
+const IDENTITY_FILE_NAME: &str = "shard";
 const MAGIC: u32 = u32::from_le_bytes(*b"RdSh");
 /// The format version of a shard's identity file. Version 1 does not record the number of page stores, because each
 /// node has its own.

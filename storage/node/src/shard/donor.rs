@@ -213,6 +213,8 @@ impl<S: Storage> Shard<S> {
         pages: &[PageId],
         in_log: &BTreeSet<PageId>,
     ) -> Result<Vec<StoredPage>, (PageId, MaterialiseError)> {
+        let is_lost = |page: &PageId| self.is_page_lost_for_transfer(offer.to.pg, *page, offer.to.segment);
+        let (lost, pages): (Vec<PageId>, Vec<PageId>) = pages.iter().copied().partition(is_lost);
         let stored: Vec<PageId> = pages.iter().filter(|page| !in_log.contains(page)).copied().collect();
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let mut images = match store.read_stored_pages(&stored, offer.changed_after_lsn).await {
@@ -239,7 +241,7 @@ impl<S: Storage> Shard<S> {
         let logged = stream::iter(pages.iter().filter(|page| in_log.contains(page)));
         let made: Vec<Option<StoredPage>> =
             logged.map(make).buffered(MAX_CONCURRENT_PAGE_BUILDS).try_collect().await?;
-        images.extend(made.into_iter().flatten());
+        images.extend(made.into_iter().flatten().chain(lost.into_iter().map(StoredPage::unknown)));
         images.sort_by_key(|image| image.page);
         Ok(images)
     }

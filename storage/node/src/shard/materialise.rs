@@ -124,6 +124,9 @@ impl<S: Storage> Shard<S> {
             }
             // Starting from the stored image may not need the records that failed, so fall back to that.
         }
+        if self.nodes[slot].store.borrow().is_unknown(page) {
+            return self.rebuild_page_from_log(work, slot, pg, page, upto).await;
+        }
         let image = self.stored_image(work, slot, page).await?;
         let above = image.lsn();
         if above > upto {

@@ -104,7 +104,7 @@ impl<S: Storage> Shard<S> {
             || !self.repairs.are_all_segments_clean()
             || !self.transfer_buffers.staging_jobs.borrow().is_empty()
             || self.coalesce_state.hot_pages.borrow().has_urgent_page
-            || !self.repairs.peer_repairs.borrow().is_empty()
+            || self.repairs.peer_repairs.borrow().has_replies()
             || self.repairs.has_damage()
     }
 }

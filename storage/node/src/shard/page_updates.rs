@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{SegmentCore, SegmentId};
+use redoubt_protocol::SegmentId;
 
 use super::materialise::MaterialiseError;
 use super::pacing::PageImageWritePriority;
@@ -175,7 +175,12 @@ impl<S: Storage> Shard<S> {
                 self.pause_if_contended(priority).await?;
             }
             pass.has_unrecoverable_page |= matches!(made, ComputedUpdate::Unrecoverable);
-            let (ComputedUpdate::Image(update) | ComputedUpdate::Delta(update)) = made else { continue };
+            let (ComputedUpdate::Image(update)
+            | ComputedUpdate::Delta(update)
+            | ComputedUpdate::GivenUp(update)) = made
+            else {
+                continue;
+            };
             self.coalesce_state.hot_pages.borrow_mut().remove(page);
             self.coalesce_state.spend_idle_image_budget();
             pass.remaining_page_budget -= 1;
@@ -220,8 +225,31 @@ impl<S: Storage> Shard<S> {
                 }
             }
         }
+        self.compute_update_without_image(page, target).await
+    }
+
+    /// Computes the update for a page that no node could build from its stored image.
+    async fn compute_update_without_image(
+        &self,
+        page: PageId,
+        target: PageImageLsnTarget,
+    ) -> Result<ComputedUpdate, ShardError> {
+        let PageImageLsnTarget { pg, max_lsn, .. } = target;
+        for slot in 0..self.nodes.len() {
+            if self.nodes[slot].needs_rebuild.get() || !self.has_records_upto(slot, pg, max_lsn) {
+                continue;
+            }
+            match self.rebuild_page_from_log(&self.handle.page_job_pool, slot, pg, page, max_lsn).await {
+                Ok((image, _)) => return Ok(ComputedUpdate::Image(image)),
+                Err(MaterialiseError::Shard(error)) => return Err(error),
+                Err(_) => {}
+            }
+        }
         self.update_counters(|counters| counters.damage_unrepairable += 1);
-        Ok(ComputedUpdate::Unrecoverable)
+        Ok(match self.may_give_up_page(page, target).await {
+            true => ComputedUpdate::GivenUp(PageUpdate::unknown(page)),
+            false => ComputedUpdate::Unrecoverable,
+        })
     }
 
     /// Whether a node's segment has every record of a protection group up to `upto`.
@@ -242,7 +270,7 @@ impl<S: Storage> Shard<S> {
         for (slot, store) in self.usable_stores() {
             match store.entry(page).await.map(|entry| entry.map(|entry| entry.fingerprint())) {
                 Ok(fingerprint) if *known.get_or_insert(fingerprint) == fingerprint => {}
-                Ok(_) => return Ok(false),
+                Ok(_) | Err(StoreError::Corrupt(_)) => return Ok(false),
                 Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
                 Err(error) => return Err(error.into()),
             }
@@ -404,6 +432,11 @@ impl<S: Storage> Shard<S> {
                     outcome = PageUpdateOutcome::Incomplete;
                     None
                 }
+                Err(StoreError::Corrupt(_)) => {
+                    outcome = PageUpdateOutcome::Incomplete;
+                    self.background_loop_wakeup.set();
+                    None
+                }
                 Err(StoreError::Lost(_)) => {
                     self.mark_page_store_lost(slot);
                     None
@@ -424,15 +457,12 @@ impl<S: Storage> Shard<S> {
         let remedy = if self.nodes.len() > 1 {
             "rebuilding it"
         } else {
-            "its segments are replaced once the other nodes can do without them"
+            "it is replaced once other nodes show that they have its pages"
         };
-        tracing::error!(node = node.id.get(), file, "the index of a page store is damaged; {remedy}");
+        tracing::error!(node = node.id.get(), file, "a page store is damaged; {remedy}");
         // During startup, leave this decision to `handle_lost_stores`.
-        for (_, node) in self.nodes_sharing_store(slot).filter(|_| self.repairs.are_stores_checked()) {
-            node.segments
-                .borrow_mut()
-                .values_mut()
-                .for_each(|core: &mut SegmentCore| core.set_undamaged(false));
+        for (slot, _) in self.nodes_sharing_store(slot).filter(|_| self.repairs.are_stores_checked()) {
+            self.mark_segments_without_store(slot);
         }
         self.update_counters(|counters| counters.damage_found_count += 1);
         self.update_lost_store_count();
@@ -452,6 +482,8 @@ impl<S: Storage> Shard<S> {
 enum ComputedUpdate<Image = Page> {
     Image(Image),
     Delta(PageUpdate),
+    /// The page cannot be built, and is recorded as unknown so that its records may leave the log.
+    GivenUp(PageUpdate),
     /// The page stores already have a recent enough version of the page.
     UpToDate,
     /// The page cannot be built, because every node's copies are damaged.
@@ -469,6 +501,7 @@ impl ComputedUpdate {
                 ComputedUpdate::Image(work.run(job).await)
             }
             Self::Delta(update) => ComputedUpdate::Delta(update),
+            Self::GivenUp(update) => ComputedUpdate::GivenUp(update),
             Self::UpToDate => ComputedUpdate::UpToDate,
             Self::Unrecoverable => ComputedUpdate::Unrecoverable,
         }

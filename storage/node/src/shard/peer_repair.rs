@@ -1,45 +1,115 @@
 //! Repair from other shards: a node that is alone in its shard requests the pages that it cannot materialise from its
-//! peers.
+//! peers. Those are single pages that something waits for, and the ranges that its store has recorded as unknown.
 //!
 //! A peer's page replaces a damaged image. It also makes the page's records in a damaged log block unnecessary, because
-//! records older than an image are never read. The peer's page contains nothing that a recovery could truncate. It is
-//! stored as the image once this node may coalesce up to the page's LSN.
+//! records older than an image are never read. The peer's page contains nothing that a recovery could truncate.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{
-    Message, PageReply, ReadPage, RequestId, SegmentCore, SenderId, decode_served_page, select_peer,
+    Address, GroupMember, Message, PageReply, RepairReply, RepairRequest, RepairSource, SegmentCore,
+    SegmentId, select_peer,
 };
 
 use super::Shard;
-use super::read_loop::ReadJob;
 use crate::error::ShardError;
 use crate::log::lookup::RecordLocation;
 use crate::pages::blob::decompress;
 use crate::pages::error::StoreError;
+use crate::pages::ranges::PageRanges;
+use crate::pages::staging::StagedUpdates;
+use crate::pages::store::PageStore;
 
-/// The maximum number of damaged pages that one gossip round handles. It counts both those requested from peers and
-/// those received but not stored yet.
+/// The maximum number of single pages that are requested in one gossip round.
 const MAX_PAGES_PER_ROUND: usize = 128;
+/// The maximum number of unknown ranges that are requested in one gossip round.
+const MAX_RANGES_PER_ROUND: usize = 8;
+/// Unknown ranges that together span no more than this are requested as one.
+const MAX_MERGED_RANGE_PAGES: u64 = 64;
+/// The same requests are made in this many consecutive rounds, which is enough to ask every peer.
+const ROUNDS_PER_CYCLE: u64 = 8;
+/// A page counts as lost once it has been requested in vain for this many rounds.
+const ROUNDS_UNTIL_LOST: u64 = 3 * ROUNDS_PER_CYCLE;
+/// Further responses are dropped while this many wait to be stored.
+const MAX_WAITING_REPLIES: usize = MAX_PAGES_PER_ROUND + 2 * MAX_RANGES_PER_ROUND;
+/// Unknown pages are fetched singly only while the store has fewer unknown ranges than this, because each such page
+/// splits a range, and every commit writes all ranges.
+const MAX_UNKNOWN_RANGES: usize = 16 << 10;
 
-/// The pages that are being repaired from peers.
-pub(super) type PeerRepairs = BTreeMap<PageId, PageRepair>;
+/// The state of repairs from peers.
+#[derive(Default)]
+pub(super) struct PeerRepairs {
+    wanted_pages: BTreeMap<PageId, WantedPage>,
+    /// The responses that have not been stored yet.
+    replies: Vec<(Address, RepairReply<Page>)>,
+    /// What each peer has last said about its segment, and in which round.
+    sources: BTreeMap<SegmentId, (RepairSource, u64)>,
+    round: u64,
+    /// The last round in which the store lost track of more pages, or a peer supplied some of them.
+    last_change_round: u64,
+    /// The number of rounds that it takes to request every unknown range from every peer.
+    rounds_for_all_ranges: u64,
+}
 
-pub(super) struct PageRepair {
+struct WantedPage {
     pg: PgId,
     /// The peer's page must contain every record up to this LSN.
     min_lsn: Lsn,
-    /// The page received from a peer, in its stored form, and the LSN up to which it includes all records.
-    received_page: Option<(Page, Lsn)>,
+    first_round: u64,
+}
+
+impl PeerRepairs {
+    pub(super) fn is_wanted(&self, page: PageId) -> bool {
+        self.wanted_pages.contains_key(&page)
+    }
+
+    /// Restarts the time after which unknown pages count as lost.
+    pub(super) fn on_unknown_pages_changed(&mut self) {
+        self.last_change_round = self.round;
+    }
+
+    /// Whether pages from peers wait to be stored.
+    pub(super) fn has_replies(&self) -> bool {
+        !self.replies.is_empty()
+    }
+
+    /// Returns what a peer has recently said about its segment.
+    pub(super) fn source(&self, segment: SegmentId) -> Option<RepairSource> {
+        self.sources.get(&segment).map(|(source, _)| *source)
+    }
+}
+
+/// Returns the other segments of a group that must store pages.
+pub(super) fn full_peers(core: &SegmentCore) -> impl Iterator<Item = &GroupMember> {
+    let control = core.control_state();
+    let members = control.membership.members().iter();
+    members.filter(|m| m.segment != control.address.segment && control.membership.is_full_segment(m.segment))
+}
+
+/// Returns up to `count` items. Successive cycles of rounds take turns with all items.
+fn share_of_round<T>(
+    items: impl Iterator<Item = T>,
+    total: usize,
+    count: usize,
+    round: u64,
+) -> impl Iterator<Item = T> {
+    let turn = (round / ROUNDS_PER_CYCLE) as usize % total.div_ceil(count).max(1);
+    items.skip(turn * count).take(count)
 }
 
 impl<S: Storage> Shard<S> {
     pub(super) fn queue_peer_repair(&self, pg: PgId, page: PageId, min_lsn: Lsn) {
-        let mut mending = self.repairs.peer_repairs.borrow_mut();
-        let wanted = mending.entry(page).or_insert(PageRepair { pg, min_lsn, received_page: None });
+        let store = self.nodes[0].store.borrow();
+        if store.unknown_pages().range_count() >= MAX_UNKNOWN_RANGES && store.is_unknown(page) {
+            return;
+        }
+        let mut repairs = self.repairs.peer_repairs.borrow_mut();
+        let first_round = repairs.round;
+        let wanted = repairs.wanted_pages.entry(page).or_insert(WantedPage { pg, min_lsn, first_round });
         wanted.min_lsn = wanted.min_lsn.max(min_lsn);
     }
 
@@ -59,75 +129,220 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Requests each damaged page from the peer chosen for this gossip round. Each request names the LSN up to which
-    /// the page must include its records, and uses that LSN as its request ID.
+    /// Requests damaged pages and unknown ranges from the peer whose turn it is in this gossip round.
     pub(super) fn request_repair_pages(&self, round: u64) {
-        let (by_group, segments) = (self.nodes[0].segment_by_group.borrow(), self.nodes[0].segments.borrow());
-        for (page, wanted) in self.repairs.peer_repairs.borrow().iter().take(MAX_PAGES_PER_ROUND) {
-            let Some(core) = by_group.get(&wanted.pg).and_then(|segment| segments.get(segment)) else {
-                continue;
-            };
-            if wanted.received_page.is_some() {
-                self.background_loop_wakeup.set();
-            } else if let Some((origin, to)) = select_peer(core, round, self) {
-                let pg_tail = wanted.min_lsn.max(self.applied_lsn(0, wanted.pg));
-                let (request, epochs) = (RequestId::new(pg_tail.get()), core.control_state().epochs());
-                let read = ReadPage { to, request, epochs, page: *page, read_point: Lsn::MAX, pg_tail };
-                self.outgoing.borrow_mut().push(origin, Message::ReadPage(read));
-            }
+        let [node] = self.nodes.as_slice() else { return };
+        let store = node.store.borrow();
+        let unknown = store.unknown_pages();
+        let mut repairs = self.repairs.peer_repairs.borrow_mut();
+        repairs.round = round;
+        repairs.sources.retain(|_, (_, heard)| round <= *heard + ROUNDS_UNTIL_LOST);
+        // The requests for a few unknown ranges cover their pages soon enough.
+        if unknown.page_count() <= (MAX_RANGES_PER_ROUND * MAX_PAGES_PER_ROUND) as u64 {
+            let is_covered = |page: &PageId| unknown.contains(page.get());
+            repairs.wanted_pages.retain(|page, wanted| !is_covered(page) || wanted.min_lsn > Lsn::ZERO);
+        }
+        let wanted = &repairs.wanted_pages;
+        for (page, wanted) in share_of_round(wanted.iter(), wanted.len(), MAX_PAGES_PER_ROUND, round) {
+            self.request_pages(wanted.pg, page.get()..page.get() + 1, wanted.min_lsn, Peer::Turn(round));
+        }
+        // A peer that has pages is asked for the next ones as soon as its response is stored.
+        if unknown.is_empty() || round <= repairs.last_change_round + 1 {
+            return;
+        }
+        let mut ranges = Vec::new();
+        for core in node.segments.borrow().values() {
+            let control = core.control_state();
+            ranges.extend(unknown.within(control.page_range()).map(|pages| (control.address.pg, pages)));
+        }
+        ranges.dedup_by(|(pg, pages), (earlier_pg, earlier)| {
+            let is_near = pg == earlier_pg && pages.end - earlier.start <= MAX_MERGED_RANGE_PAGES;
+            earlier.end = if is_near { pages.end } else { earlier.end };
+            is_near
+        });
+        repairs.rounds_for_all_ranges = ranges.len().div_ceil(MAX_RANGES_PER_ROUND) as u64 * ROUNDS_PER_CYCLE;
+        for (pg, pages) in share_of_round(ranges.iter(), ranges.len(), MAX_RANGES_PER_ROUND, round) {
+            self.request_pages(*pg, pages.clone(), Lsn::ZERO, Peer::Turn(round));
         }
     }
 
-    /// Sends a page to a peer that is repairing its own copy. The page is read as of the highest LSN that can no longer
-    /// be truncated. If the request cannot be served, the peer tries another node.
-    pub(super) fn serve_repair_page(
-        &self,
-        node_slot: usize,
-        to: SenderId,
-        core: &SegmentCore,
-        read: ReadPage,
-    ) {
-        let read_point = core.max_coalescible_lsn();
-        if read_point >= read.pg_tail && core.check_page_read(&read).is_ok() {
-            self.queue_read(ReadJob::Page { node_slot, to, read: ReadPage { read_point, ..read } });
+    /// Requests pages that contain the records up to `min_lsn`, and all that this node's log may have dropped.
+    pub(super) fn request_pages(&self, pg: PgId, pages: Range<u64>, min_lsn: Lsn, peer: Peer) {
+        let min_lsn = min_lsn.max(self.applied_lsn(0, pg));
+        let node = &self.nodes[0];
+        let segments = node.segments.borrow();
+        let core = node.segment_by_group.borrow().get(&pg).and_then(|segment| segments.get(segment));
+        let Some(core) = core.filter(|core| min_lsn <= core.persisted_positions().vdl) else { return };
+        let route = match peer {
+            Peer::Turn(turn) => select_peer(core, turn, self),
+            Peer::Segment(segment) => core.control_state().membership.member(segment).and_then(|member| {
+                Some((self.outbound_transport.peer_connection(member.node, pg)?, Address { pg, segment }))
+            }),
+        };
+        if let Some((connection, to)) = route
+            && let Some(read) = (RepairRequest { pages, min_lsn }).to_read(to, core.control_state().epochs())
+        {
+            self.outgoing.borrow_mut().push(connection, Message::ReadPage(read));
         }
     }
 
-    pub(super) fn on_repair_page(&self, reply: &PageReply) {
-        let Some(mut image) = decode_served_page(None, &reply.image, decompress) else { return };
-        if let Some(wanted) = self.repairs.peer_repairs.borrow_mut().get_mut(&image.page_id()) {
-            image.set_checksum(image.page_id());
-            wanted.received_page.get_or_insert((image, Lsn::new(reply.request.get())));
+    pub(super) fn on_repair_reply(&self, reply: &PageReply) {
+        let Some(decoded) = RepairReply::from_page_reply(reply, decompress) else { return };
+        let own = self.with_single_node_segment(reply.from.pg, |core| core.control_state().page_range());
+        let is_inside = |own: &Range<u64>| {
+            decoded.ranges.iter().all(|range| own.start <= range.start && range.end <= own.end)
+        };
+        if !own.is_some_and(|own| is_inside(&own)) {
+            return;
+        }
+        if !decoded.ranges.is_empty() {
+            self.on_peer_has_pages(reply.from.pg, decoded.complete_lsn);
+        }
+        let mut repairs = self.repairs.peer_repairs.borrow_mut();
+        let is_news = !decoded.ranges.is_empty() || repairs.source(reply.from.segment) != decoded.source;
+        if let Some(source) = decoded.source {
+            let round = repairs.round;
+            repairs.sources.insert(reply.from.segment, (source, round));
+        }
+        if !decoded.ranges.is_empty() && repairs.replies.len() < MAX_WAITING_REPLIES {
+            repairs.replies.push((reply.from, decoded));
+        }
+        if is_news {
             self.background_loop_wakeup.set();
         }
     }
 
-    /// Writes to the page store the pages that peers have sent for a repair. A page is held back while its LSN is above
-    /// the current limit for stored page images.
+    /// Whether no peer can supply a page that this node cannot read: it has been requested in vain for some seconds,
+    /// and every connected full segment has responded meanwhile.
+    pub(super) fn is_page_lost_on_peers(&self, pg: PgId, page: PageId) -> bool {
+        let repairs = self.repairs.peer_repairs.borrow();
+        let first_round = match repairs.wanted_pages.get(&page) {
+            _ if self.nodes[0].store.borrow().is_unknown(page) => repairs.last_change_round,
+            Some(wanted) => wanted.first_round,
+            None => return false,
+        };
+        let has_responded = |peer: &GroupMember| {
+            repairs.sources.get(&peer.segment).is_some_and(|(_, heard)| *heard >= first_round)
+                || self.outbound_transport.peer_connection(peer.node, pg).is_none()
+        };
+        repairs.round >= first_round + ROUNDS_UNTIL_LOST.max(repairs.rounds_for_all_ranges + ROUNDS_PER_CYCLE)
+            && self.with_single_node_segment(pg, |core| full_peers(core).all(has_responded)) == Some(true)
+    }
+
+    /// Writes to the page store the pages that peers have sent for a repair, and asks for those that follow them.
     pub(super) async fn store_repair_pages(&self) -> Result<(), ShardError> {
-        if self.repairs.peer_repairs.borrow().is_empty() {
+        let replies = std::mem::take(&mut self.repairs.peer_repairs.borrow_mut().replies);
+        let is_lost = self.nodes[0].needs_rebuild.get();
+        self.repairs.peer_repairs.borrow_mut().wanted_pages.retain(|_, wanted| {
+            !is_lost
+                && !self.is_log_only(wanted.pg)
+                && !self.is_record_truncated(0, wanted.pg, wanted.min_lsn)
+        });
+        if replies.is_empty() || is_lost {
             return Ok(());
         }
-        let mut ready = Vec::new();
-        self.repairs.peer_repairs.borrow_mut().retain(|_, wanted| {
-            // The log may have dropped records since the page was requested.
-            wanted.received_page.take_if(|(_, complete_to)| *complete_to < self.applied_lsn(0, wanted.pg));
-            let given = wanted
-                .received_page
-                .take_if(|(image, _)| self.current_max_image_lsn(wanted.pg) >= Some(image.lsn()));
-            let is_done = given.is_some() || self.nodes[0].needs_rebuild.get() || self.is_log_only(wanted.pg);
-            ready.extend(given.map(|(image, _)| image));
-            !is_done && !self.is_record_truncated(0, wanted.pg, wanted.min_lsn)
-        });
-        let (store, mut images) = (Rc::clone(&self.nodes[0].store.borrow()), Vec::new());
-        for image in ready {
-            match store.read(image.page_id()).await {
-                Ok(own) if own.as_ref().map_or(Lsn::ZERO, Page::lsn) >= image.lsn() => {}
-                Ok(_) | Err(StoreError::Corrupt(_)) => images.push(image),
-                Err(StoreError::Lost(_)) => self.mark_page_store_lost(0),
-                Err(error) => return Err(error.into()),
+        let store = Rc::clone(&self.nodes[0].store.borrow());
+        let mut staged = StagedUpdates::default();
+        let mut batch = RepairBatch::default();
+        let mut done = self.stage_repair_replies(&store, replies, &mut staged, &mut batch).await;
+        if done.is_ok() && !staged.is_empty() {
+            done = store.commit_staged(staged, &[]).await;
+        } else {
+            store.discard_staged_updates(staged);
+        }
+        if self.none_if_store_full_or_unusable(0, done)?.is_none() {
+            return Ok(());
+        }
+        self.update_counters(|counters| counters.damage_repaired += batch.stored_count);
+        for page in batch.repaired_pages {
+            self.repairs.peer_repairs.borrow_mut().wanted_pages.remove(&page);
+        }
+        for (peer, first) in batch.continuations {
+            self.repairs.peer_repairs.borrow_mut().on_unknown_pages_changed();
+            let end = self.with_single_node_segment(peer.pg, |core| core.control_state().page_range().end);
+            let next = store.unknown_pages().within(first..end.unwrap_or(first)).next();
+            if let Some(pages) = next {
+                self.request_pages(peer.pg, pages, Lsn::ZERO, Peer::Segment(peer.segment));
             }
         }
-        self.replace_images(0, &images).await
+        self.deliver_outgoing();
+        Ok(())
     }
+
+    async fn stage_repair_replies(
+        &self,
+        store: &PageStore<S::Pages>,
+        replies: Vec<(Address, RepairReply<Page>)>,
+        staged: &mut StagedUpdates,
+        batch: &mut RepairBatch,
+    ) -> Result<(), StoreError> {
+        let mut seen = PageRanges::default();
+        for (peer, reply) in replies {
+            // The log may have dropped records since the pages were requested.
+            if reply.complete_lsn < self.applied_lsn(0, peer.pg) || self.is_log_only(peer.pg) {
+                continue;
+            }
+            // Two responses for a page may disagree on whether it exists yet. The first one counts.
+            let mut fresh: PageRanges = reply.ranges.iter().cloned().collect();
+            seen.iter().for_each(|range| fresh.remove(range));
+            seen.extend(fresh.iter());
+            for range in fresh.iter() {
+                store.stage_absent(staged, range.clone()).await?;
+                let repairs = self.repairs.peer_repairs.borrow();
+                let wanted = repairs.wanted_pages.range(PageId::new(range.start)..);
+                let wanted = wanted.take_while(|(page, _)| page.get() < range.end);
+                let repaired = wanted.filter(|(_, wanted)| wanted.min_lsn <= reply.complete_lsn);
+                batch.repaired_pages.extend(repaired.map(|(page, _)| *page));
+            }
+            let fills_unknown =
+                |range: &Range<u64>| store.unknown_pages().within(range.clone()).next().is_some();
+            // A single page was probably requested because something waits for it.
+            let is_single = reply.source.is_some() && fresh.page_count() == 1;
+            if let Some(last) = fresh.iter().filter(fills_unknown).last().filter(|_| !is_single) {
+                batch.continuations.push((peer, last.end));
+            }
+            let mut images = Vec::new();
+            for mut image in reply.pages.into_iter().filter(|page| fresh.contains(page.page_id().get())) {
+                if self.is_improved_by(store, &image).await? {
+                    image.set_checksum(image.page_id());
+                    images.push(image);
+                }
+            }
+            batch.stored_count += images.len() as u64;
+            store.stage_images(staged, &images).await?;
+        }
+        batch.continuations.truncate(MAX_RANGES_PER_ROUND);
+        Ok(())
+    }
+
+    /// Whether a peer's page should replace the stored one.
+    async fn is_improved_by(&self, store: &PageStore<S::Pages>, image: &Page) -> Result<bool, StoreError> {
+        let is_wanted = self.repairs.peer_repairs.borrow().is_wanted(image.page_id());
+        if !is_wanted {
+            return Ok(store.is_unknown(image.page_id()));
+        }
+        match store.read(image.page_id()).await {
+            Ok(own) => Ok(own.as_ref().map_or(Lsn::ZERO, Page::lsn) < image.lsn()),
+            Err(StoreError::Corrupt(_)) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The peer to which a request goes.
+#[derive(Clone, Copy)]
+pub(super) enum Peer {
+    /// The connected peer that has this turn.
+    Turn(u64),
+    Segment(SegmentId),
+}
+
+/// The effects of the responses that one commit stores.
+#[derive(Default)]
+struct RepairBatch {
+    stored_count: u64,
+    /// The single pages that are no longer wanted.
+    repaired_pages: Vec<PageId>,
+    /// The peers that have supplied unknown pages, each with the page after its last.
+    continuations: Vec<(Address, u64)>,
 }

@@ -11,7 +11,7 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use redoubt_protocol::{
     Address, Epochs, GapFill, Message, PageReply, ReadPage, ReadRange, RecordBatch, RecordRequester, Records,
-    RejectReason, Rejected, RequestId, SenderId, SharedBytes, TransferredPages,
+    RejectReason, Rejected, RepairRequest, RequestId, SenderId, SharedBytes, TransferredPages,
 };
 
 use super::Shard;
@@ -40,6 +40,8 @@ pub(super) enum ReadJob {
     },
     /// A read of a range of neighbouring pages.
     Range { slot: usize, to: SenderId, range: ReadRange },
+    /// A peer's read of pages with which it repairs its own copies.
+    Repair { slot: usize, to: SenderId, read: ReadPage, request: RepairRequest },
     /// A read of the log records in an LSN range.
     Records {
         /// The slot (index in the shard) of the node that serves the read.
@@ -212,6 +214,9 @@ impl<S: Storage> Shard<S> {
                 self.send_records(slot, address, reply_to, requester_kind, epochs, (after, batch));
             }
             ReadJob::Range { slot, to, range } => self.serve_range(slot, to, range).await?,
+            ReadJob::Repair { slot, to, read, request } => {
+                self.serve_repair_pages(slot, to, read, request).await?
+            }
             ReadJob::Images { to, response } => self.serve_page_images(to, response).await?,
         }
         self.deliver_outgoing();

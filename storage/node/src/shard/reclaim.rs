@@ -193,7 +193,13 @@ impl<S: Storage> Shard<S> {
         let mut staged = StagedUpdates::default();
         for some in pages.chunks(PAGES_PER_YIELD) {
             for &(page, lsn) in some.iter().filter(|(_, lsn)| !self.is_discard_truncated(pg, *lsn)) {
-                let stored = match store.entry(page).await?.map_or(Some(Lsn::ZERO), |entry| entry.lsn()) {
+                let entry = match store.entry(page).await {
+                    // The log has all later records of an unknown page only if it still needs this one.
+                    Err(StoreError::Corrupt(_)) if lsn > self.max_applied_lsn(pg) => None,
+                    Err(StoreError::Corrupt(_)) => continue,
+                    entry => entry?,
+                };
+                let stored = match entry.map_or(Some(Lsn::ZERO), |entry| entry.lsn()) {
                     Some(stored) => stored,
                     None => match store.read(page).await {
                         Err(StoreError::Corrupt(_)) => continue,
@@ -284,16 +290,16 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Converts the result of a page store operation to `None` if the store is full or unusable. An unusable store is
-    /// marked for rebuilding.
-    fn none_if_store_full_or_unusable<T>(
+    /// Converts the result of a page store operation to `None` if the store is full, damaged or unusable. An unusable
+    /// store is marked for rebuilding.
+    pub(super) fn none_if_store_full_or_unusable<T>(
         &self,
         slot: usize,
         result: Result<T, StoreError>,
     ) -> Result<Option<T>, ShardError> {
         match result {
             Ok(value) => return Ok(Some(value)),
-            Err(StoreError::Full) => {}
+            Err(StoreError::Full | StoreError::Corrupt(_)) => {}
             Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
             Err(error) => return Err(error.into()),
         }

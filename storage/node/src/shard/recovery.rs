@@ -161,9 +161,8 @@ impl<S: Storage> Shard<S> {
         if self.identity.borrow().store_count < self.nodes.len() {
             self.rebuild_lost_stores().await?;
         }
-        for node in self.nodes.iter().filter(|node| node.needs_rebuild.get()) {
-            node.segments.borrow_mut().values_mut().for_each(|core| core.set_undamaged(false));
-        }
+        let lost = (0..self.nodes.len()).filter(|slot| self.nodes[*slot].needs_rebuild.get());
+        lost.for_each(|slot| self.mark_segments_without_store(slot));
         Ok(())
     }
 
@@ -327,9 +326,18 @@ async fn open_node<S: Storage>(
     let device = storage.open_pages(&store_file_name(id, store_id)).await?;
     let opened = PageStore::open(device, store_id, options.store_options()).await;
     let users = recovered.iter().skip(slot).step_by(identity.store_count);
+    // Corruption may have taken the newest record of the store's commits from every node that uses it.
+    let is_required_commit_known = users.clone().any(|user| !user.has_corruption);
     let logged = users.filter(|user| user.state_log_generation.is_some());
     let required =
         required_sequence(store_id, &Vec::from_iter(logged.map(|user| user.state.store_id_and_sequence)));
+    // The next start sees no corruption in the state, and must still not trust the commit that this one doubts.
+    let required = match &opened {
+        Ok(store) if !is_required_commit_known && store.may_have_fallen_back() => {
+            required.max(store.commit_sequence().saturating_add(1))
+        }
+        _ => required,
+    };
     match opened {
         Ok(store) if store.commit_sequence() >= required => Ok(Node::new(id, slot, store)),
         Ok(_) | Err(StoreError::Lost(_)) => {

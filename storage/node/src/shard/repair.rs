@@ -6,13 +6,12 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SegmentId, SharedBytes};
+use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SharedBytes};
 
 use super::Shard;
-use super::create::store_file_name;
+use super::lost_stores::LostStoreState;
 use super::materialise::MaterialiseError;
 use super::peer_repair::PeerRepairs;
-use super::reset::HealthyPeers;
 use super::scrub::ScrubProgress;
 use crate::error::ShardError;
 use crate::log::batch_directory::BlockBatch;
@@ -23,11 +22,7 @@ use crate::log::position::LogGeneration;
 use crate::log::ring::chunk_name;
 use crate::pages::error::StoreError;
 use crate::pages::staging::StagedUpdates;
-use crate::pages::store::PageStore;
-use crate::signal::Signal;
 
-/// The number of images copied per batch while a store is rebuilt.
-const PAGES_PER_COPY_BATCH: usize = 64;
 const MAX_DAMAGE_WARNINGS: u64 = 100;
 
 /// The state of finding and repairing damage.
@@ -35,10 +30,11 @@ const MAX_DAMAGE_WARNINGS: u64 = 100;
 pub(super) struct RepairState {
     pub(super) scrub: Cell<ScrubProgress>,
     pub(super) peer_repairs: RefCell<PeerRepairs>,
-    pub(super) healthy_peers: RefCell<HealthyPeers>,
-    /// Signals that the shard can be reset to empty: its page store is unusable, and every protection group has a write
-    /// quorum without this shard.
-    pub(super) shard_reset_signal: Signal,
+    pub(super) lost_stores: RefCell<LostStoreState>,
+    /// The periodic tick in which the stores' unknown pages were last looked for in the other stores.
+    pub(super) last_store_repair_tick: Cell<Option<u64>>,
+    /// The periodic tick in which writers were last told of missing data.
+    pub(super) last_notice_tick: Cell<u64>,
     damage: RefCell<UnrepairedDamage>,
     recent_damage: RefCell<RecentDamage>,
     are_stores_checked: Cell<bool>,
@@ -58,6 +54,13 @@ impl RepairState {
 
     pub(super) fn mark_stores_checked(&self) {
         self.are_stores_checked.set(true);
+    }
+
+    /// Makes the next repair look at the segments and the unknown pages of a new store.
+    pub(super) fn on_store_replaced(&self) {
+        self.are_all_segments_clean.set(false);
+        self.last_store_repair_tick.set(None);
+        self.peer_repairs.borrow_mut().on_unknown_pages_changed();
     }
 
     /// Whether every segment that was damaged has been repaired and marked as clean again.
@@ -106,7 +109,16 @@ impl<S: Storage> Shard<S> {
     pub(super) fn record_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MaterialiseError) {
         // The page is already being repaired from a peer. Recording it again would make the background loop retry
         // endlessly.
-        if self.repairs.peer_repairs.borrow().contains_key(&page) {
+        if self.repairs.peer_repairs.borrow().is_wanted(page) {
+            return;
+        }
+        // The loss of an unknown page has been counted already, but something is waiting for it now.
+        if matches!(damage, MaterialiseError::DamagedImage)
+            && self.nodes[slot].store.borrow().is_unknown(page)
+        {
+            if self.nodes.len() == 1 {
+                self.queue_peer_repair(pg, page, Lsn::ZERO);
+            }
             return;
         }
         let file = match &damage {
@@ -149,6 +161,7 @@ impl<S: Storage> Shard<S> {
     /// Repairs damaged data from other nodes' copies.
     pub(super) async fn repair(&self) -> Result<(), ShardError> {
         self.rebuild_lost_stores().await?;
+        self.repair_stores().await?;
         let damage = std::mem::take(&mut *self.repairs.damage.borrow_mut());
         for (slot, pg, found) in damage.blocks {
             self.repair_block(slot, pg, &found).await?;
@@ -157,6 +170,7 @@ impl<S: Storage> Shard<S> {
             self.repair_image(slot, pg, page).await?;
         }
         self.store_repair_pages().await?;
+        self.remove_replaced_stores().await?;
         self.mark_repaired_segments_clean();
         Ok(())
     }
@@ -248,7 +262,7 @@ impl<S: Storage> Shard<S> {
 
     /// Replaces damaged page images in one page store. If there is no space, the damage stays and will be found again
     /// later.
-    pub(super) async fn replace_images(&self, slot: usize, images: &[Page]) -> Result<(), ShardError> {
+    async fn replace_images(&self, slot: usize, images: &[Page]) -> Result<(), ShardError> {
         if images.is_empty() || self.nodes[slot].needs_rebuild.get() {
             return Ok(());
         }
@@ -269,116 +283,12 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Rebuilds unusable page stores from a node whose store is intact.
-    pub(super) async fn rebuild_lost_stores(&self) -> Result<(), ShardError> {
-        let stores = self.identity.borrow().store_count;
-        for slot in 0..stores {
-            if !self.nodes[slot].needs_rebuild.get() {
-                continue;
-            }
-            for other in 0..stores {
-                if self.nodes[other].needs_rebuild.get() {
-                    continue;
-                }
-                match self.rebuild_store_from_node(slot, other).await {
-                    Ok(()) => break,
-                    Err(ShardError::Store(StoreError::Full)) => {}
-                    // The source store's index may be damaged. The next access to it will show that.
-                    Err(ShardError::Store(StoreError::Lost(_))) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Replaces the unusable page store of storage node `slot` with a copy of the store of node `from`, under a new
-    /// store ID. Both arguments are node indexes within the shard.
-    async fn rebuild_store_from_node(&self, slot: usize, from: usize) -> Result<(), ShardError> {
-        let peer = Rc::clone(&self.nodes[from].store.borrow());
-        let mut identity = self.identity.borrow().clone();
-        let (id, store_id) = &mut identity.nodes[slot];
-        let old_name = store_file_name(*id, *store_id);
-        *store_id = store_id.wrapping_add(1);
-        let name = store_file_name(*id, *store_id);
-        // Remove any file left by an earlier attempt.
-        self.storage.remove(&name).await?;
-        let device = self.storage.open_pages(&name).await?;
-        let store = PageStore::create(device, *store_id, self.options.store_options()).await?;
-        let mut staged = StagedUpdates::default();
-        let mut images: Vec<Page> = Vec::new();
-        let pages = peer.page_ids().await;
-        if let Err(StoreError::Lost(_)) = pages {
-            self.mark_page_store_lost(from);
-        }
-        for page in pages? {
-            images.push(self.read_stored_image_from_any_node(from, page).await?);
-            if images.len() == PAGES_PER_COPY_BATCH {
-                store.stage_images(&mut staged, &images).await?;
-                images.clear();
-            }
-        }
-        store.stage_images(&mut staged, &images).await?;
-        let applied: Vec<_> = self
-            .nodes_sharing_store(slot)
-            .flat_map(|(slot, _)| self.applied_lsns_in_store(slot, from))
-            .collect();
-        store.commit_staged(staged, &applied).await?;
-        identity.write(&*self.storage).await?;
-        *self.identity.borrow_mut() = identity;
-        *self.nodes[slot].store.borrow_mut() = Rc::new(store);
-        self.nodes[slot].lost_store_sequence.set(0);
-        self.notify_applied_lsns(applied);
-        self.deliver_outgoing();
-        self.nodes[slot].needs_rebuild.set(false);
-        self.repairs.are_all_segments_clean.set(false);
-        self.nodes[slot].is_free_space_known.set(true);
-        self.update_counters(|counters| counters.damage_repaired += 1);
-        self.update_lost_store_count();
-        Ok(self.storage.remove(&old_name).await?)
-    }
-
-    /// Returns a page's stored image from the storage node with index `from` in this shard. If that copy is damaged,
-    /// reads another node's copy.
-    async fn read_stored_image_from_any_node(&self, from: usize, page: PageId) -> Result<Page, ShardError> {
-        let others = (0..self.nodes.len()).filter(|other| *other != from);
-        for slot in std::iter::once(from).chain(others) {
-            if self.nodes[slot].needs_rebuild.get() {
-                continue;
-            }
-            let store = Rc::clone(&self.nodes[slot].store.borrow());
-            if !self.is_store_as_recent_as(slot, from) {
-                continue;
-            }
-            match store.read(page).await {
-                Ok(Some(mut image)) => {
-                    image.set_checksum(page);
-                    return Ok(image);
-                }
-                Ok(None) | Err(StoreError::Corrupt(_) | StoreError::Lost(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Err(StoreError::Lost("no node has an undamaged image").into())
-    }
-
     /// Whether the page store of node `slot` contains every record that the store of node `other` does; both are
     /// indexes within the shard. A store can fall behind after a full disk, or a crash between the stores' commits. A
     /// repair must not take an image from it, because the records that the image lacks may have left the log.
-    fn is_store_as_recent_as(&self, slot: usize, other: usize) -> bool {
+    pub(super) fn is_store_as_recent_as(&self, slot: usize, other: usize) -> bool {
         let is_as_new = |pg: &PgId| self.store_applied_lsn(slot, *pg) >= self.store_applied_lsn(other, *pg);
         self.nodes_sharing_store(other).all(|(_, node)| node.segment_by_group.borrow().keys().all(is_as_new))
-    }
-
-    /// For each segment of the storage node `slot`, returns the LSN up to which the page store of the node `from` has
-    /// applied that protection group's records. Both arguments are node indexes within the shard.
-    fn applied_lsns_in_store(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
-        self.nodes[slot]
-            .segment_by_group
-            .borrow()
-            .iter()
-            .map(|(pg, segment)| (*segment, self.store_applied_lsn(from, *pg)))
-            .collect()
     }
 
     /// Returns the LSN up to which a node's page store contains a protection group's records. If several nodes share

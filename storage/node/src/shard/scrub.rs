@@ -3,15 +3,12 @@
 //! A pass over all images is spread evenly over the periodic ticks. The log needs no scrubbing, because it is read when
 //! it is coalesced.
 
-use std::rc::Rc;
-
 use redoubt_io::Storage;
 use redoubt_page::PageId;
 
 use super::Shard;
 use super::materialise::MaterialiseError;
 use crate::error::ShardError;
-use crate::pages::error::StoreError;
 use crate::signal::yield_now;
 
 /// The maximum number of a page store's images that the scrub reads in one step, before other background work gets to
@@ -48,24 +45,20 @@ impl<S: Storage> Shard<S> {
         // The scrub's position is not persisted. Each startup begins at a different page, so that short-lived processes
         // still cover everything.
         let generation = self.log.chunks().last().map_or(0, |chunk| chunk.generation.get());
-        let first = self
-            .repairs
-            .scrub
-            .get()
-            .next_page
-            .unwrap_or(generation.wrapping_mul(0x9E37_79B9) % self.stored_page_count());
-        let (stores, mut next_page) = (self.identity.borrow().store_count, None);
-        for slot in (0..stores).filter(|slot| !self.nodes[*slot].needs_rebuild.get()) {
-            let store = Rc::clone(&self.nodes[slot].store.borrow());
-            match store.page_ids_in_range(first..u64::MAX, count).await {
-                Ok(pages) => {
-                    next_page =
-                        next_page.into_iter().chain(pages.get(count - 1).map(|last| last.get() + 1)).min();
-                    self.scrub_pages(slot, &pages).await?;
+        let sampled = || self.usable_stores().find_map(|(_, store)| store.sampled_page(generation));
+        let progress = self.repairs.scrub.get().next_page;
+        let first = progress.or_else(sampled).unwrap_or(0);
+        let mut next_page = None;
+        for (slot, store) in self.usable_stores() {
+            let listed = async {
+                if progress == Some(0) {
+                    store.verify_structures().await?;
                 }
-                Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
-                Err(error) => return Err(error.into()),
-            }
+                store.list_pages(first..u64::MAX, count).await
+            };
+            let Some(listing) = self.none_if_store_full_or_unusable(slot, listed.await)? else { continue };
+            next_page = next_page.into_iter().chain(Some(listing.end).filter(|end| *end < u64::MAX)).min();
+            self.scrub_pages(slot, &listing.stored).await?;
         }
         self.repairs.scrub.set(ScrubProgress {
             next_page: next_page.or(Some(0)),

@@ -2,7 +2,6 @@
 //! commit lacks records that have been recycled, so startup treats it as lost.
 
 use redoubt_io::Storage;
-use redoubt_protocol::SegmentCore;
 
 use super::{Node, Shard};
 use crate::state::put_page_store_item;
@@ -52,7 +51,8 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn prepare_to_retire_chunks(&self) -> bool {
         let lost = || self.nodes.iter().filter(|node| node.needs_rebuild.get());
         let may_retire = if self.is_running.get() {
-            lost().next().is_none() || self.may_abandon_lost_stores()
+            // If every store is lost, the log has the only copy of its records, and a store may become readable again.
+            !self.are_all_stores_lost()
         } else {
             // Startup could log a new loss only with the write that overwrites a retired chunk, which may be torn.
             lost().all(|node| node.lost_store_sequence.get() == ABANDONED_SEQUENCE)
@@ -65,20 +65,8 @@ impl<S: Storage> Shard<S> {
         !self.is_closed.get()
     }
 
-    /// Whether the log holds the shard's only copy of its records. A peer that lags may need any of them, so a chunk is
-    /// then retired only when its space is needed.
+    /// Whether the log holds the shard's only copy of its records. A peer that lags may need any of them.
     pub(super) fn are_all_stores_lost(&self) -> bool {
         self.nodes.iter().all(|node| node.needs_rebuild.get())
-    }
-
-    /// Whether the log may drop records that a lost page store still needs. Keeping them loses nothing if the device
-    /// recovers.
-    fn may_abandon_lost_stores(&self) -> bool {
-        let has_peers = |core: &SegmentCore| core.control_state().membership.members().len() > 1;
-        match self.nodes.as_slice() {
-            // The peers may have lost their stores at the same time.
-            [node] => self.is_log_full() && node.segments.borrow().values().all(has_peers),
-            _ => !self.are_all_stores_lost(),
-        }
     }
 }

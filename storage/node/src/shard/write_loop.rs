@@ -8,7 +8,7 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
     Address, Append, CatchUpEvent, CompactSegmentOutput, ControlState, CreateSegment, Message, RejectReason,
-    Rejected, RequestId, SegmentCore, SegmentId, SegmentOutput, SegmentStartLsns, SenderId,
+    Rejected, RepairRequest, RequestId, SegmentCore, SegmentId, SegmentOutput, SegmentStartLsns, SenderId,
 };
 
 use super::pending::{CompletedWrite, PendingWrites};
@@ -102,6 +102,7 @@ impl<S: Storage> Shard<S> {
             self.report_held_log();
             self.report_disk_full();
             self.report_log_fill();
+            self.report_missing_data();
             self.deliver_outgoing();
             let is_idle = self.handle.is_idle() && self.log.full_chunk_count() > 1
                 || is_tick
@@ -194,8 +195,9 @@ impl<S: Storage> Shard<S> {
         }
         match message {
             Message::ReadPage(read) if read.read_point == Lsn::MAX => {
-                self.serve_repair_page(slot, from, &core, read)
+                self.admit_repair_read(slot, from, &core, read)
             }
+            Message::Seal(_) if self.should_delay_seal(&core) => {}
             message => core.on_message(from, message),
         }
         self.process_outputs(slot, &mut core);
@@ -210,11 +212,11 @@ impl<S: Storage> Shard<S> {
                 self.reject_unknown_segment(from, to)
             }
             Message::CreateSegment(create) => self.create_segment(from, *create),
-            Message::PageReply(reply) => self.on_repair_page(&reply),
-            Message::Status(status) => {
-                self.record_healthy_peer(&status);
-                self.on_peer_status(&status);
+            Message::PageReply(reply) => self.on_repair_reply(&reply),
+            Message::ReadPage(read) if RepairRequest::from_read(&read).is_some() => {
+                self.decline_repair_read(from, &read)
             }
+            Message::Status(status) => self.on_peer_status(&status),
             // The segment is being created, so ignore the message; the sender will retry. A rejection would start a
             // replacement, which the segment would block once it exists.
             _ if self.writes.pending_creations.borrow().iter().any(|creation| creation.create.to == to) => {}

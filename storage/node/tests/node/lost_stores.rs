@@ -65,11 +65,11 @@ fn a_shard_with_a_lost_store_starts_repeatedly_on_a_full_disk() {
 }
 
 #[test]
-fn a_store_that_is_readable_again_is_not_trusted_if_the_log_has_moved_on() {
+fn a_store_is_rebuilt_without_a_page_that_nobody_has_and_keeps_its_old_file() {
     let mut nodes = ShardHarness::new(6);
     change_page_and_wrap_log(&mut nodes, 6);
     nodes.storage.kill(0);
-    // The store cannot be rebuilt, because neither of the others has an intact image of this page.
+    // Neither of the other stores has an intact image of this page.
     for file in [0, 2].map(|node| store_file(&nodes, node)) {
         let images = block_on(image_offsets(&nodes.storage, &file)).expect("the index is intact");
         let (_, offset) = images.into_iter().find(|(page, _)| page.get() == 6).expect("it has an image");
@@ -80,11 +80,14 @@ fn a_store_that_is_readable_again_is_not_trusted_if_the_log_has_moved_on() {
     nodes.storage.damage(&file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
     restart_with_new_epoch(&mut nodes, 3);
     change_page_and_wrap_log(&mut nodes, 7);
-    assert_eq!(nodes.counters().unreadable_stores, 1);
+    assert_eq!((nodes.counters().unreadable_stores, nodes.counters().unknown_pages), (0, 1));
     nodes.storage.damage(&file, 0, &intact);
-    restart_with_new_epoch(&mut nodes, 4);
-    assert_eq!(nodes.counters().unreadable_stores, 1);
-    nodes.check_page(0, 7);
+    restart_and_check_page(&mut nodes, 4, 7);
+    // A record for the lost page does not stop the log.
+    change_page_and_wrap_log(&mut nodes, 6);
+    restart_and_check_page(&mut nodes, 5, 7);
+    assert_eq!(nodes.counters().unknown_pages, 3);
+    assert!(nodes.storage.durable_contents(&file).is_some());
 }
 
 #[test]
@@ -124,50 +127,51 @@ fn a_rebuilt_store_does_not_fall_back_to_being_empty() {
     restart_and_check_page(&mut nodes, 3, 7);
 }
 
-/// The node's peers may have the same fault, so the node keeps its log for as long as it has space.
+/// The node's peers may have the same fault, so the node drops nothing until one of them has sent it a page.
 #[test]
-fn a_lone_node_gives_up_its_store_only_when_its_log_is_full() {
-    for (record_count, stays_lost) in [(300, false), (6000, true)] {
-        let mut nodes = ShardHarness::with_local_nodes(12, 1);
-        nodes.append_record(7, 100, &[0], true);
-        (0..1000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
-        assert!(nodes.counters().chunks_recycled > 0);
-        nodes.storage.kill(0);
-        let file = store_file(&nodes, 0);
-        let intact = nodes.storage.durable_contents(&file).expect("it exists");
-        nodes.storage.damage(&file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
-        restart_with_new_epoch(&mut nodes, 3);
-        assert_eq!(nodes.counters().unreadable_stores, 1);
-        nodes.append_record(7, 200, &[0], true);
-        (0..record_count).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
-        assert_eq!(nodes.scl(0), nodes.last_lsn, "the node still accepts records");
-        nodes.storage.damage(&file, 0, &intact);
-        restart_with_new_epoch(&mut nodes, 4);
-        assert_eq!(nodes.counters().unreadable_stores, u64::from(stays_lost));
-        if !stays_lost {
-            nodes.check_page(0, 7);
-        }
-    }
-}
-
-/// The node still counts toward write quorums, so a peer that lags may need any of its recent records.
-#[test]
-fn a_lone_node_without_a_store_drops_only_the_chunks_whose_space_it_needs() {
+fn a_lone_node_does_not_give_up_its_store_when_its_log_is_full() {
     let mut nodes = ShardHarness::with_local_nodes(12, 1);
+    nodes.append_record(7, 100, &[0], true);
     (0..1000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
     nodes.storage.kill(0);
-    nodes.storage.damage(&store_file(&nodes, 0), 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+    let file = store_file(&nodes, 0);
+    let intact = nodes.storage.durable_contents(&file).expect("it exists");
+    nodes.storage.damage(&file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
     restart_with_new_epoch(&mut nodes, 3);
+    assert_eq!(nodes.counters().unreadable_stores, 1);
+    nodes.append_record(7, 200, &[0], true);
     (0..6000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
-    let chunks_in_use = (0..3000).map(|n| {
-        nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true);
-        nodes.counters().chunks_in_use
-    });
-    let fewest_while_running = chunks_in_use.min().expect("records were appended");
+    assert_eq!(nodes.counters().chunks_recycled, 0);
+    nodes.storage.damage(&file, 0, &intact);
     restart_with_new_epoch(&mut nodes, 4);
-    assert_eq!((nodes.scl(0), nodes.counters().unreadable_stores), (nodes.last_lsn, 1));
-    let after_restart = nodes.counters().chunks_in_use;
-    assert!(fewest_while_running.min(after_restart) >= 8, "{fewest_while_running}, then {after_restart}");
+    assert_eq!(nodes.counters().unreadable_stores, 0);
+    nodes.check_page(0, 7);
+}
+
+/// Up to release 0.6.0 a commit wrote one superblock, so the other may lack records that the log has dropped. Only the
+/// node's state tells.
+#[test]
+fn an_old_store_with_one_superblock_is_not_trusted_if_the_state_is_corrupt_too() {
+    for (version, is_log_corrupt, is_lost) in [(2_u32, true, true), (2, false, false), (3, true, false)] {
+        let mut nodes = ShardHarness::with_local_nodes(12, 1);
+        (0..40).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
+        nodes.storage.kill(0);
+        let file = store_file(&nodes, 0);
+        let mut superblock =
+            nodes.storage.durable_contents(&file).expect("it exists")[..SUPERBLOCK_BYTES].to_vec();
+        superblock[8..12].copy_from_slice(&version.to_le_bytes());
+        let checksum = crc32c::crc32c(&superblock[4..]);
+        superblock[..4].copy_from_slice(&checksum.to_le_bytes());
+        superblock.extend([0x77; SUPERBLOCK_BYTES]);
+        nodes.storage.damage(&file, 0, &superblock);
+        if is_log_corrupt {
+            nodes.storage.damage("log/chunk-00000", 60 << 10, &[0x77; 8192]);
+        }
+        for epoch in [3, 4] {
+            restart_with_new_epoch(&mut nodes, epoch);
+            assert_eq!(nodes.counters().unreadable_stores, u64::from(is_lost), "{version}, {is_log_corrupt}");
+        }
+    }
 }
 
 /// After a restart, records wait briefly while the reserve of log files is replenished. The log is not full then.

@@ -1,9 +1,10 @@
 //! Model-based tests of page stores, which are changed, crashed in the middle of a commit, and reopened.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use redoubt_crash_sim::{CrashSimPages, CrashSimStorage};
 use redoubt_io::{Storage, block_on};
+use redoubt_node::pages::damage::Structure;
 use redoubt_node::pages::error::StoreError;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
@@ -212,14 +213,95 @@ fn corruption_is_detected_and_not_reported_as_a_missing_page() {
             match block_on(store.read(PageId::new(page))) {
                 Ok(Some(read)) => assert_eq!(read.lsn(), Lsn::new(1)),
                 Ok(None) => panic!("damage at {at} makes page {page} absent"),
+                Err(StoreError::Corrupt(_)) if at == leaf + 9 => of_index += 1,
                 Err(StoreError::Corrupt(_)) => of_pages += 1,
-                Err(StoreError::Lost(_)) => of_index += 1,
                 Err(error) => panic!("{error}"),
             }
         }
         storage.damage(STORE_FILE_NAME, at as u64, &[bytes[at]]);
     }
     assert_eq!((of_pages, of_index), (20, 20), "each page rots alone, the index for all");
+}
+
+/// Creates a store whose tree has `pages`, and whose journal has a newer version of the first.
+fn store_with_tree_and_journal(storage: &CrashSimStorage, pages: &[u64]) -> PageStore<CrashSimPages> {
+    let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
+    let store = block_on(PageStore::create(device, STORE_ID, options(0))).expect("created");
+    let update =
+        |page: u64, version| PageUpdate::from_full_image(&image(PageId::new(page), Lsn::new(version)));
+    let mut all = Vec::from_iter(pages.iter().map(|page| update(*page, 1)));
+    // Removing a page writes the journal into the tree.
+    all.push(PageUpdate::remove(PageId::new(63)));
+    for updates in [all, vec![update(pages[0], 2)]] {
+        let mut staged = StagedUpdates::default();
+        staged.mark_unknown(1 << 30..(1 << 30) + 5);
+        block_on(store.stage_updates(&mut staged, &updates)).expect("staged");
+        block_on(store.commit_staged(staged, &[(SegmentId::new(9), Lsn::new(2))])).expect("switched");
+    }
+    store
+}
+
+#[test]
+fn a_bad_block_costs_only_the_pages_that_its_leaves_list() {
+    let pages = [0, 1, 70, 5000, 300_000];
+    let structures = block_on(store_with_tree_and_journal(&CrashSimStorage::new(), &pages).structures());
+    for (kind, bytes) in structures.expect("whole").into_iter().filter(|(kind, _)| *kind != Structure::Page) {
+        let storage = CrashSimStorage::new();
+        drop(store_with_tree_and_journal(&storage, &pages));
+        let intact = storage.durable_contents(STORE_FILE_NAME).expect("there");
+        // Leaves share their blocks.
+        let first = if kind == Structure::Leaf { bytes.start } else { bytes.start / 4096 * 4096 };
+        let damaged = first as usize..first as usize + if kind == Structure::Leaf { 1 } else { 4096 };
+        storage.damage(STORE_FILE_NAME, first, &vec![0x77; damaged.len()]);
+        let store = open(&storage);
+        assert!(store.has_damaged_structures(), "{kind:?}");
+        block_on(store.rewrite_damaged_structures()).expect("rewritten");
+        if kind == Structure::Leaf {
+            storage.damage(STORE_FILE_NAME, first, &intact[damaged]);
+        }
+        let store = open(&storage);
+        assert!(!store.has_damaged_structures(), "{kind:?}");
+        assert_eq!(store.applied_lsn(SegmentId::new(9)), Lsn::new(2));
+        let unknown_count = store.unknown_pages().page_count() - 5;
+        assert!(if kind == Structure::Leaf {
+            (63..=64).contains(&unknown_count)
+        } else {
+            unknown_count == 0
+        });
+        let listed = block_on(store.page_ids_in_range(0..u64::MAX, 1000)).expect("listed");
+        for page in pages.map(PageId::new) {
+            assert!(listed.contains(&page), "{kind:?} hides {page}");
+            match block_on(store.read(page)) {
+                Ok(Some(read)) => assert_eq!(read.lsn().get(), if page.get() == 0 { 2 } else { 1 }),
+                read => {
+                    assert!(read.is_err() && page.get() > 0 && store.is_unknown(page), "{kind:?}, {page}")
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_device_that_is_unreadable_for_a_while_costs_no_pages() {
+    let storage = CrashSimStorage::new();
+    let store = store_with_tree_and_journal(&storage, &[0, 70]);
+    let intact = storage.durable_contents(STORE_FILE_NAME).expect("there");
+    storage.damage(STORE_FILE_NAME, 0, &vec![0x77; intact.len()]);
+    assert!(matches!(block_on(store.read(PageId::new(70))), Err(StoreError::Lost(_))));
+    storage.damage(STORE_FILE_NAME, 0, &intact);
+    assert!(matches!(block_on(store.read(PageId::new(70))), Ok(Some(_))));
+    assert!(!store.has_damaged_structures());
+}
+
+#[test]
+fn successive_scrubs_start_all_over_a_store_with_sparse_page_numbers() {
+    let storage = CrashSimStorage::new();
+    let pages = Vec::from_iter((0..16).flat_map(|group| (0..50).map(move |page| (group << 24) + page)));
+    drop(store_with_tree_and_journal(&storage, &pages));
+    let store = open(&storage);
+    let groups =
+        BTreeSet::from_iter((100..132).map(|start| store.sampled_page(start).expect("a page") >> 24));
+    assert_eq!(groups.len(), 16);
 }
 
 #[test]
@@ -257,6 +339,8 @@ fn a_page_store_without_a_valid_superblock_is_reported_as_lost() {
     assert_eq!(open(STORE_ID).expect("whole"), 0);
     assert!(matches!(open(STORE_ID + 1), Err(StoreError::Lost(_))), "it is another store");
     storage.damage(STORE_FILE_NAME, 20, &[0xff]);
+    assert_eq!(open(STORE_ID).expect("one copy is whole"), 0);
+    storage.damage(STORE_FILE_NAME, 8192 + 20, &[0xff]);
     assert!(matches!(open(STORE_ID), Err(StoreError::Lost(_))));
 }
 

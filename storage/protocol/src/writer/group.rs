@@ -96,6 +96,7 @@ impl ProtectionGroupState {
             segment: l.segment,
             scl: l.scl,
             is_connected_and_current: l.is_ready(),
+            has_caught_up: l.scl >= l.pgcl_when_ready,
         })
     }
 
@@ -469,6 +470,7 @@ impl ProtectionGroupState {
     ) -> WriterEvent {
         let newest = self.pending_membership.as_ref().unwrap_or(&self.membership).epoch();
         let first_seq = self.first_batch_seq;
+        let pgcl = self.pgcl;
         let is_newcomer =
             self.newest_membership().member(from.segment).is_some_and(|m| m.join_lsn > Lsn::ZERO);
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
@@ -488,6 +490,7 @@ impl ProtectionGroupState {
             return WriterEvent::Nothing;
         } else {
             link.state = LinkState::Ready;
+            link.pgcl_when_ready = pgcl;
             link.next_batch_seq = first_seq;
             // In an idle group, nothing else informs the new segment of the positions that it must reach.
             link.must_send_vdl_and_read_floor |= is_newcomer;

@@ -39,6 +39,8 @@ pub(super) struct SegmentLink {
     pub(super) state: LinkState,
     /// The highest SCL that the segment has acknowledged under this writer's epoch.
     pub(super) scl: Lsn,
+    /// The group's PGCL when the segment last began to accept records.
+    pub(super) pgcl_when_ready: Lsn,
     /// The newest membership epoch that the segment has reported as durable.
     pub(super) membership_epoch: MembershipEpoch,
     /// The sequence number of the next record batch to send to this segment. The writer numbers each protection group's
@@ -66,6 +68,7 @@ impl SegmentLink {
             node: member.node,
             state: LinkState::Down,
             scl: Lsn::ZERO,
+            pgcl_when_ready: Lsn::ZERO,
             membership_epoch,
             next_batch_seq: 0,
             must_send_vdl_and_read_floor: false,

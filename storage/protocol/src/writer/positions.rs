@@ -15,6 +15,9 @@ pub struct SegmentView {
     pub scl: Lsn,
     /// Whether the segment is connected and has the current truncation history and membership.
     pub is_connected_and_current: bool,
+    /// Whether the segment has the records that were durable when it last connected. A new segment does not until it
+    /// is filled.
+    pub has_caught_up: bool,
 }
 
 impl WriterCore {

@@ -116,7 +116,7 @@ fn damaged_images_and_log_blocks_are_repaired_from_peers() {
 }
 
 #[test]
-fn lost_page_store_is_replaced_once_its_node_is_not_needed_for_quorum() {
+fn a_lost_page_store_is_replaced_while_its_node_is_needed_for_quorum() {
     let mut nodes = start();
     let (volume, mut model) = (nodes.create_volume(), Model::default());
     write_until_recycled(&mut model, &volume, &nodes, 2);
@@ -124,25 +124,23 @@ fn lost_page_store_is_replaced_once_its_node_is_not_needed_for_quorum() {
     let (before, away) = (segment_ids_on_node(&volume, DAMAGED_NODE), [5, 6].map(NodeId::new));
     away.into_iter().chain([DAMAGED_NODE]).for_each(|node| nodes.kill(node));
     let storage = nodes.storages[&DAMAGED_NODE].clone();
-    for name in
-        block_on(storage.list_names()).expect("names").iter().filter(|name| name.starts_with("pages/"))
-    {
-        storage.damage(name, 0, &[0x77; 2 * PAGE_BYTES]);
-    }
+    let page_files = || {
+        let names = block_on(storage.list_names()).expect("names").into_iter();
+        Vec::from_iter(names.filter(|name| name.starts_with("pages/")))
+    };
+    let lost = page_files();
+    lost.iter().for_each(|name| storage.damage(name, 0, &[0x77; 2 * PAGE_BYTES]));
     nodes.restart(DAMAGED_NODE);
-    // Keep the node as one of the last four running nodes, for long enough that it checks its peers many times.
-    let (begun, mut last) = (std::time::Instant::now(), volume.vdl());
-    while begun.elapsed().as_secs() < 2 {
-        last = write_rounds(&mut model, &volume, 0..1);
-        eventually("records are durable", || volume.status().vdl >= last);
-    }
-    assert_eq!(nodes.shard(DAMAGED_NODE).counters().unreadable_stores, 1);
-    away.into_iter().for_each(|node| nodes.restart(node));
-    eventually("its segments are replaced", || {
-        segment_ids_on_node(&volume, DAMAGED_NODE).iter().all(|name| !before.contains(name))
-            && is_caught_up(&volume, DAMAGED_NODE, last)
+    let last = write_rounds(&mut model, &volume, 0..10);
+    eventually("records are durable", || volume.status().vdl >= last);
+    eventually("the old file is removed", || page_files().iter().all(|name| !lost.contains(name)));
+    eventually("it has caught up", || {
+        let mut segments = volume.status().groups.into_iter().flat_map(|group| group.segments);
+        is_caught_up(&volume, DAMAGED_NODE, last)
+            && segments.all(|segment| !segment.is_damaged)
+            && nodes.shard(DAMAGED_NODE).statuses().iter().all(|status| status.is_undamaged)
     });
-    assert_eq!(nodes.shard(DAMAGED_NODE).counters().unreadable_stores, 0);
+    assert_eq!(segment_ids_on_node(&volume, DAMAGED_NODE), before);
     all_node_ids().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
     model.check_all(&volume, last);
 }

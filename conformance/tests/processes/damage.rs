@@ -1,0 +1,187 @@
+//! Tests that damage to the nodes' page files costs only the pages that have no other copy.
+
+use crate::WAIT_TIMEOUT;
+use redoubt_conformance::members::{cluster_status, member_pid, protection_groups, send_signal};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+use redoubt_io::portable::{PortableOptions, PortableStorage};
+use redoubt_io::{Storage, block_on};
+use redoubt_node::pages::damage::Structure;
+use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
+use redoubt_node::pages::store::{PageStore, StoreOptions};
+use redoubt_page::PageId;
+use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const FULL_NODES: [u64; 3] = [1, 3, 5];
+const ROW_COUNT: u64 = 12_000;
+const COUNT_SQL: &str = "SELECT count(*) FROM t WHERE length(v) = 1800";
+
+fn start(dir: &Path) -> Server {
+    let small = [
+        "--processes",
+        "-cshared_buffers=32MB",
+        "-credoubt.shards=1",
+        "-credoubt.log_size=128MB",
+        "-credoubt.log_lazy_size=16MB",
+        "-credoubt.file_cache_size=0",
+        "-credoubt.prewarm=off",
+    ];
+    Server::start_with(dir, unused_port(), &small)
+}
+
+#[track_caller]
+fn wait_for_status(dir: &Path, what: &str, condition: impl Fn(&Value) -> bool) {
+    let deadline = Instant::now() + 2 * WAIT_TIMEOUT;
+    while !condition(&cluster_status(dir)) {
+        assert!(Instant::now() < deadline, "{what}: {:#}", cluster_status(dir));
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Returns the number of segments for which the writer reports `flag`.
+fn count_segments(status: &Value, flag: &str) -> usize {
+    let segments = protection_groups(status).iter().flat_map(|group| group["segments"].as_array()).flatten();
+    segments.filter(|segment| segment[flag] == true).count()
+}
+
+fn node_counter(status: &Value, node: u64, name: &str) -> Option<u64> {
+    status["nodes"].as_array()?.iter().find(|one| one["node"] == node)?[name].as_u64()
+}
+
+/// Creates a stopped cluster with a table of about 3,000 pages, whose records have left the logs.
+fn create_cluster(name: &str) -> PathBuf {
+    let dir = scratch_dir(name).join("data");
+    let server = start(&dir);
+    let rows = |count| {
+        format!(
+            "SELECT string_agg(gen_random_uuid()::text, '') v FROM generate_series(1, 50) g, generate_series(1, {count}) h GROUP BY h"
+        )
+    };
+    server.psql(&format!("CREATE TABLE t AS {}; CREATE TABLE ballast (v text)", rows(ROW_COUNT)));
+    server.psql("VACUUM FREEZE t");
+    let loaded = cluster_status(&dir)["writer"]["vdl"].as_u64();
+    let is_coalesced = |node: &Value| node["segments"][0]["coalesced"].as_u64() >= loaded;
+    while !cluster_status(&dir)["nodes"].as_array().expect("nodes").iter().all(is_coalesced) {
+        server.psql(&format!("TRUNCATE ballast; INSERT INTO ballast {}", rows(4000)));
+    }
+    assert_eq!(server.stop(), Some(0));
+    dir
+}
+
+fn page_files(dir: &Path, node: u64) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir.join(format!("node-{node}/data/pages"))).expect("a folder");
+    entries.map(|entry| entry.expect("an entry").path()).collect()
+}
+
+/// Changes one bit in the index leaf of a stopped node that lists `page`.
+fn flip_bit_in_leaf(dir: &Path, node: u64, page: usize) {
+    let path = &page_files(dir, node)[0];
+    let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
+    let id = u64::from_str_radix(&name[name.len() - 16..], 16).expect("an ID");
+    let storage = PortableStorage::open(&dir.join(format!("node-{node}/data")), PortableOptions::default());
+    let offset = block_on(async {
+        let device = storage.expect("the node's files").open_pages(&format!("pages/{name}")).await?;
+        let store = PageStore::open(device, id, StoreOptions::default()).await?;
+        store.scan_index_for_free_space().await?;
+        // A removal merges the journal into the tree.
+        let mut staged = StagedUpdates::default();
+        store.stage_updates(&mut staged, &[PageUpdate::remove(PageId::new(1 << 17))]).await?;
+        store.commit_staged(staged, &[]).await?;
+        let mut leaves = store.structures().await?.into_iter().filter(|(kind, _)| *kind == Structure::Leaf);
+        Ok::<_, Box<dyn std::error::Error>>(leaves.nth(page / 64).ok_or("too few leaves")?.1.start + 9)
+    });
+    let offset = offset.expect("a sound store");
+    let file = fs::File::options().read(true).write(true).open(path).expect("the file");
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, offset).expect("read");
+    file.write_all_at(&[byte[0] ^ 1], offset).expect("written");
+}
+
+/// Overwrites a few bytes in four places of a running node's page file, most of which is images.
+fn damage_images(dir: &Path, node: u64) {
+    let file = fs::File::options().write(true).open(&page_files(dir, node)[0]).expect("the file");
+    (4..8).for_each(|mib| file.write_all_at(b"rot", (mib << 20) + 100_000).expect("written"));
+}
+
+#[test]
+fn a_wrong_bit_in_each_full_segment_loses_nothing() {
+    let dir = create_cluster("three-bits");
+    for (node, page) in FULL_NODES.into_iter().zip([1800, 2200, 2600]) {
+        flip_bit_in_leaf(&dir, node, page);
+    }
+    let server = start(&dir);
+    assert_eq!(server.psql(COUNT_SQL), ROW_COUNT.to_string());
+    wait_for_status(&dir, "the repair", |status| {
+        let is_repaired = |node| node_counter(status, node, "damage_repaired") >= Some(64);
+        FULL_NODES.into_iter().all(is_repaired) && status["writer"]["copies_missing"] == 0
+    });
+}
+
+#[test]
+fn a_wrong_bit_in_the_last_copy_loses_one_leaf_and_the_status_tells() {
+    let dir = create_cluster("last-copy");
+    flip_bit_in_leaf(&dir, 1, 2200);
+    let files = page_files(&dir, 1);
+    for node in [3, 4, 5] {
+        fs::remove_dir_all(dir.join(format!("node-{node}"))).expect("it is there");
+    }
+    let server = start(&dir);
+    server.psql("TRUNCATE ballast");
+    wait_for_status(&dir, "the refill", |status| {
+        FULL_NODES.into_iter().all(|node| node_counter(status, node, "unknown_pages") == Some(64))
+            && count_segments(status, "damaged") >= 3
+            && status["writer"]["tolerates"]["data"] == -1
+    });
+    assert_eq!(page_files(&dir, 1), files);
+    let error = server.try_psql(COUNT_SQL).expect_err("some pages are lost");
+    assert!(error.contains("damaged"), "{error}");
+    let count_readable_pages = "DO $$ DECLARE lost int := 0; BEGIN
+        FOR page IN 0..pg_relation_size('t') / 8192 - 1 LOOP BEGIN
+            PERFORM FROM t WHERE ctid = format('(%s,1)', page)::tid;
+        EXCEPTION WHEN data_corrupted THEN lost := lost + 1; END; END LOOP;
+        ASSERT lost BETWEEN 1 AND 64, lost; END $$";
+    server.psql(count_readable_pages);
+}
+
+#[test]
+fn empty_segments_do_not_count_as_copies() {
+    let dir = create_cluster("empty-segments");
+    let _server = start(&dir);
+    wait_for_status(&dir, "all copies", |status| status["writer"]["copies_missing"] == 0);
+    // Nothing can fill a new segment while its node cannot get pages, and node 1 waits for some seconds before it
+    // sends those that it cannot read.
+    for node in [3, 4, 5] {
+        send_signal(&dir, &format!("node-{node}"), "-STOP");
+    }
+    damage_images(&dir, 1);
+    for node in [3, 4, 5] {
+        let pid = member_pid(&dir, &format!("node-{node}"));
+        fs::remove_dir_all(dir.join(format!("node-{node}"))).expect("it is there");
+        assert!(Command::new("kill").args(["-KILL", &pid]).status().expect("kill runs").success());
+    }
+    wait_for_status(&dir, "the empty segments", |status| {
+        count_segments(status, "ready") == 6
+            && count_segments(status, "filling") >= 2
+            && status["writer"]["tolerates"]["data"].as_i64() <= Some(0)
+    });
+}
+
+#[test]
+fn lost_page_files_are_replaced_and_stop_no_commits() {
+    let dir = create_cluster("page-files");
+    for nodes in [&[2, 4, 6][..], &[1, 3], &[5]] {
+        let lost: Vec<PathBuf> = nodes.iter().flat_map(|node| page_files(&dir, *node)).collect();
+        lost.iter().for_each(|path| fs::write(path, [0x77; 2 * 8192]).expect("overwritten"));
+        let server = start(&dir);
+        server.psql("TRUNCATE ballast");
+        assert_eq!(server.psql(COUNT_SQL), ROW_COUNT.to_string());
+        wait_for_status(&dir, "the repair", |status| {
+            status["writer"]["copies_missing"] == 0 && !lost.iter().any(|path| path.exists())
+        });
+        assert_eq!(server.stop(), Some(0));
+    }
+}
