@@ -10,6 +10,8 @@ use crate::world::{Event, World};
 /// How long the cluster may take to converge after the faults stop. A run whose links and disks are a hundred times
 /// slower gets ten times as long.
 const CONVERGENCE_TIMEOUT_US: u64 = 20_000_000;
+/// How long a run continues after the faults stop, if it need not converge.
+const SAFETY_ONLY_US: u64 = 1_000_000;
 
 impl World {
     /// Advances a host's clock by one step and requests the status of its segments. Host clocks run unevenly and about
@@ -72,6 +74,7 @@ impl World {
     /// acknowledged, every segment must have all surviving records, and every page read from every full segment must be
     /// correct.
     pub(crate) fn stop_faults_and_check(&mut self) {
+        self.assert_no_last_copy_deleted();
         self.trace_major_event(&"world", format_args!("heals"));
         self.is_in_fault_free_phase = true;
         self.network.heal();
@@ -90,6 +93,9 @@ impl World {
             self.start_host(host);
         }
         self.computes.iter_mut().for_each(|c| c.is_alive = false);
+        if self.is_beyond_promise {
+            return self.check_safety_only();
+        }
         let end_us = self.now_us + CONVERGENCE_TIMEOUT_US * self.fault_plan.slowdown_factor.isqrt();
         while !self.is_volume_open() {
             assert!(
@@ -110,10 +116,24 @@ impl World {
         let (_, history) = self.ground_truth.newest_history().expect("one is open");
         let void = self.ground_truth.assert_no_acknowledged_mtr_truncated(&history);
         self.coverage.add("records void in the end", void);
-        self.read_all_pages(end_us);
+        // Reading a page with a wrong bit is what starts its repair.
+        let has_wrong_bits = self.host_states.iter().any(|place| place.has_wrong_bit);
+        while let refused @ 1.. = self.read_all_pages(end_us) {
+            assert!(has_wrong_bits && self.now_us < end_us, "{refused} reads were refused at the end");
+            self.run_until(self.now_us + 100_000);
+        }
         if self.undamaged_members().is_empty() {
             self.check_pages_readable_from_any_copy();
         }
+        self.assert_no_last_copy_deleted();
+    }
+
+    /// Ends a run with more damage than the volume promises to survive. The volume need not open, but whatever it
+    /// decides and serves must be right, and the nodes must not add to the loss.
+    fn check_safety_only(&mut self) {
+        self.coverage.count_event("only safety checked");
+        self.run_until(self.now_us + SAFETY_ONLY_US);
+        self.assert_no_last_copy_deleted();
     }
 
     /// Checks that at least one copy still serves each page. This is for runs in which a log shared by all nodes was
@@ -209,7 +229,8 @@ impl World {
         )
     }
 
-    fn read_all_pages(&mut self, end_us: u64) {
+    /// Reads every page that has a good copy from every undamaged full segment. Returns the number of refused reads.
+    fn read_all_pages(&mut self, end_us: u64) -> u64 {
         let at = self.computes.len() - 1;
         let epoch = self.computes[at].epoch;
         let vdl = self.computes[at].writer.as_ref().expect("it is open").vdl();
@@ -219,7 +240,8 @@ impl World {
         self.computes[at].abandon_reads();
         let before = self.coverage.event_count("page read and compared");
         let mut asked = 0;
-        let pages: Vec<PageId> = self.ground_truth.pages().collect();
+        let pages: Vec<PageId> =
+            self.ground_truth.pages().filter(|page| !self.lost_pages.contains(page)).collect();
         let geometry = self.geometry;
         let mut full = self.undamaged_members();
         full.retain(|a| self.metadata.memberships[a.pg.get() as usize].is_full_segment(a.segment));
@@ -236,6 +258,6 @@ impl World {
             self.run_until(self.now_us + 10_000);
         }
         let compared = self.coverage.event_count("page read and compared") - before;
-        assert!(compared == asked, "{} of {asked} reads were refused at the end", asked - compared);
+        asked - compared
     }
 }

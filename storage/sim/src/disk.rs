@@ -101,6 +101,32 @@ impl SimDisk {
         names.into_iter().filter_map(durable).collect()
     }
 
+    /// Returns a storage without faults that has this disk's durable contents.
+    pub fn durable_copy(&self) -> CrashSimStorage {
+        let copy = CrashSimStorage::new();
+        let fill = async {
+            for name in self.inner.list_names().await? {
+                let Some(bytes) = self.inner.durable_contents(&name) else {
+                    if let Ok(Some(bytes)) = self.inner.read_control(&name).await {
+                        copy.write_control(&name, &bytes).await?;
+                    }
+                    continue;
+                };
+                if name.starts_with("pages/") {
+                    let file = copy.open_pages(&name).await?;
+                    file.grow(bytes.len() as u64).await?;
+                    file.flush().await?;
+                } else {
+                    copy.open_log(&name, bytes.len() as u64).await?;
+                }
+                copy.damage(&name, 0, &bytes);
+            }
+            io::Result::Ok(())
+        };
+        redoubt_io::block_on(fill).expect("a new storage has no faults");
+        copy
+    }
+
     /// Returns the underlying storage.
     pub fn inner(&self) -> &CrashSimStorage {
         &self.inner

@@ -1,6 +1,10 @@
 //! Injects faults into a running simulation.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
 use redoubt_crash_sim::Fault as DiskFault;
+use redoubt_node::pages::damage::Structure;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::NodeId;
 
@@ -43,6 +47,7 @@ impl World {
             Fault::WriterKill => self.kill_writer(),
             Fault::Takeover => self.start_competing_writer(),
             Fault::Wipe => self.wipe_disk_if_tolerable(host),
+            Fault::WrongBit => self.flip_bit_if_first(host),
         }
     }
 
@@ -174,13 +179,26 @@ impl World {
         (self.fault_plan.copy_count.count() - 1) / 2
     }
 
-    /// Returns the number of hosts that are damaged, or were wiped and are not refilled yet.
+    /// Returns the number of hosts that are damaged, or were wiped and have not got their new segments yet.
     fn damaged_host_count(&self) -> usize {
-        let is_hurt = |host: &usize| {
-            let place = &self.host_states[*host];
-            place.is_damaged || !self.is_repaired(*host) || self.has_unfilled_segment(*host)
+        (0..self.host_states.len()).filter(|host| self.is_damaged_or_wiped(*host)).count()
+    }
+
+    fn is_damaged_or_wiped(&self, host: usize) -> bool {
+        self.host_states[host].is_damaged || !self.is_repaired(host)
+    }
+
+    /// Notes whether damage to one more host exceeds what the volume promises to survive. A host that is still being
+    /// filled counts as damaged.
+    fn check_promise_before_damaging(&mut self, host: usize) {
+        let is_hurt = |other: &usize| {
+            *other == host || self.is_damaged_or_wiped(*other) || self.has_unfilled_segment(*other)
         };
-        (0..self.host_states.len()).filter(is_hurt).count()
+        let is_alone = self.host_states[host].host.nodes.len() == 1;
+        if is_alone && (0..self.host_states.len()).filter(is_hurt).count() > self.max_damaged_hosts() {
+            self.coverage.count_event("host damaged during a refill");
+            self.is_beyond_promise = true;
+        }
     }
 
     /// Whether a host has a new segment that has not caught up yet. A repair makes such segments members in one step,
@@ -216,7 +234,7 @@ impl World {
         }
         // Nodes that share a disk store their copies next to each other. Corrupt at most two sectors, so that four
         // copies stay intact.
-        if !is_alone && self.coverage.event_count("sector rotted") >= self.max_damaged_hosts() as u64 {
+        if !is_alone && self.corruption_count() >= self.max_damaged_hosts() as u64 {
             return;
         }
         let files = self.host_states[host].host.disk().files();
@@ -231,13 +249,77 @@ impl World {
         let mut noise = Rng::new(self.fault_rng.next(), 9);
         let rotten: Vec<u8> = (0..64).map(|_| noise.next() as u8).collect();
         let offset = (sector * 512 + self.fault_rng.next_below(448)) as u64;
-        self.host_states[host].host.storage.damage(name, offset, &rotten);
+        self.check_promise_before_damaging(host);
+        self.audit_around(|world| world.host_states[host].host.storage.damage(name, offset, &rotten));
         self.host_states[host].is_damaged = true;
         self.coverage.count_event("sector rotted");
         self.trace_major_event(&Endpoint::Host(host), format_args!("rots: {name} at {offset}"));
         let mut segments = self.host_states[host].host.requested_segments();
         segments.extend(self.segments_on_host(host).iter().map(|address| address.segment));
         segments.into_iter().for_each(|segment| self.ground_truth.mark_damaged(segment));
+    }
+
+    fn corruption_count(&self) -> u64 {
+        self.coverage.event_count("sector rotted") + self.coverage.event_count("bit flipped")
+    }
+
+    /// Changes a bit on a host with one node, unless it has a wrong one already. Any number of such hosts may have one.
+    /// The stores of a host with several nodes repair only each other, so one of them stays intact.
+    fn flip_bit_if_first(&mut self, host: usize) {
+        let place = &self.host_states[host];
+        let may_flip = match place.host.nodes.len() {
+            1 => !place.has_wrong_bit,
+            2 => !place.has_wrong_bit && !place.is_damaged,
+            _ => self.corruption_count() < self.max_damaged_hosts() as u64,
+        };
+        if may_flip {
+            self.flip_bit(host, None);
+            self.is_beyond_promise |= !self.lost_pages.is_empty();
+        }
+    }
+
+    /// Changes one bit in a structure of a host's page stores. Without a `kind`, every kind is equally likely.
+    pub(crate) fn flip_bit(&mut self, host: usize, kind: Option<Structure>) {
+        let kinds = BTreeSet::from_iter(self.structures_of_host(host).into_iter().map(|(_, kind, _)| kind));
+        let kind = kind.or_else(|| self.fault_rng.pick(&Vec::from_iter(kinds)).copied());
+        self.damage_structures(host, |other| Some(other) == kind, 1);
+    }
+
+    /// Changes one bit in each of up to `count` structures of a host's page stores.
+    pub(crate) fn damage_structures(
+        &mut self,
+        host: usize,
+        is_wanted: impl Fn(Structure) -> bool,
+        count: usize,
+    ) {
+        let mut structures = self.structures_of_host(host);
+        structures.retain(|(_, kind, _)| is_wanted(*kind));
+        self.assert_no_last_copy_deleted();
+        for _ in 0..count.min(structures.len()) {
+            let (name, kind, bytes) = structures.swap_remove(self.fault_rng.next_below(structures.len()));
+            let offset = bytes.start + self.fault_rng.next() % (bytes.end - bytes.start);
+            let storage = &self.host_states[host].host.storage;
+            let byte = storage.durable_contents(&name).expect("it was just read")[offset as usize];
+            storage.damage(&name, offset, &[byte ^ 1 << self.fault_rng.next_below(8)]);
+            self.host_states[host].has_wrong_bit = true;
+            self.coverage.count_event("bit flipped");
+            self.trace_major_event(
+                &Endpoint::Host(host),
+                format_args!("has a wrong bit: {kind:?} of {name} at {offset}"),
+            );
+        }
+        self.is_audited = true;
+        self.note_lost_pages();
+    }
+
+    /// Returns the file, kind and bytes of every durable structure in a host's page stores.
+    pub(crate) fn structures_of_host(&self, host: usize) -> Vec<(String, Structure, Range<u64>)> {
+        let mut found = Vec::new();
+        for (name, store) in self.open_stores(host, &self.host_states[host].host.disk().durable_copy()) {
+            let structures = redoubt_io::block_on(store.structures()).expect("a copy has no faults");
+            found.extend(structures.into_iter().map(|(kind, bytes)| (name.clone(), kind, bytes)));
+        }
+        found
     }
 
     fn fill_disk(&mut self, host: usize, for_us: u64) {
@@ -277,6 +359,7 @@ impl World {
         let place = &self.host_states[host];
         let may = place.host.nodes.len() == 1 && !place.is_damaged && self.is_repaired(host);
         if may && self.damaged_host_count() < self.max_damaged_hosts() {
+            self.check_promise_before_damaging(host);
             self.wipe_disk(host);
         }
     }
@@ -290,7 +373,7 @@ impl World {
             (self.host_states[host].host.nodes_by_host(), self.host_states[host].host.options());
         let disk = SimDisk::new(self.flush_bug);
         disk.inner().pause_flushes();
-        self.host_states[host].host = Host::new(disk, host, hosts, options);
+        self.audit_around(|world| world.host_states[host].host = Host::new(disk, host, hosts, options));
         self.host_states[host].was_wiped = true;
         let away_us = self.fault_rng.next_between(1_000, 50_000);
         self.schedule(away_us, Event::StartHost { host });

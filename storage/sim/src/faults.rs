@@ -67,6 +67,8 @@ faults! {
     Takeover "takeover" mean_ms 250,
     /// A host loses its disk and restarts empty.
     Wipe "wipe" mean_ms 500,
+    /// One bit changes in a superblock, list, index node, image or delta of a page store.
+    WrongBit "wrong-bit" mean_ms 150,
 }
 
 impl fmt::Display for Fault {
@@ -110,8 +112,14 @@ pub struct FaultPlan {
 }
 
 /// The faults allowed in simulation runs whose nodes have small logs.
-const SMALL_LOG_FAULTS: &[Fault] =
-    &[Fault::Duplicate, Fault::ReadError, Fault::DiskFull, Fault::WriterKill, Fault::Takeover];
+const SMALL_LOG_FAULTS: &[Fault] = &[
+    Fault::Duplicate,
+    Fault::ReadError,
+    Fault::DiskFull,
+    Fault::WriterKill,
+    Fault::Takeover,
+    Fault::WrongBit,
+];
 
 /// The faults allowed in seeds with one small log shared by all nodes.
 const SHARED_LOG_FAULTS: &[Fault] = &[
@@ -138,9 +146,9 @@ impl FaultPlan {
         for fault in Fault::ALL {
             let (is_on, how) = (rng.chance_permille(likely), 1 + rng.next_below(3) as u64);
             let fits = match (has_small_logs, shares_log) {
-                (true, true) => SHARED_LOG_FAULTS.contains(fault),
+                (true, true) => SHARED_LOG_FAULTS.contains(fault) || *fault == Fault::WrongBit,
                 (true, false) => SMALL_LOG_FAULTS.contains(fault),
-                (false, _) => *fault != Fault::DiskFull,
+                (false, _) => ![Fault::DiskFull, Fault::WrongBit].contains(fault),
             };
             if is_on && fits && !without.contains(fault) {
                 strength.insert(*fault, how);
@@ -163,11 +171,13 @@ impl FaultPlan {
     }
 
     /// Returns a fault plan in which all nodes share one small log. It draws from the faults in `SHARED_LOG_FAULTS`,
-    /// plus sector corruption.
+    /// plus sector corruption and wrong bits.
     pub fn with_shared_log(seed: u64, without: &[Fault]) -> FaultPlan {
         let mut rng = Rng::new(seed, 1);
-        let drawn =
-            SHARED_LOG_FAULTS.iter().chain(&[Fault::Rot]).map(|fault| (*fault, rng.next_below(4) as u64));
+        let drawn = SHARED_LOG_FAULTS
+            .iter()
+            .chain(&[Fault::Rot, Fault::WrongBit])
+            .map(|fault| (*fault, rng.next_below(4) as u64));
         let strength = drawn.filter(|(fault, how)| *how > 0 && !without.contains(fault)).collect();
         FaultPlan {
             strength,
@@ -275,6 +285,7 @@ pub const REQUIRED_EVENTS: &[&str] = &[
     "write failed",
     "read failed",
     "sector rotted",
+    "bit flipped",
     "segment found damaged",
     "disk full",
     "writer killed",

@@ -321,6 +321,14 @@ impl GroundTruth {
         self.written_records.keys().filter(|lsn| !self.survives_truncation(history, **lsn)).count() as u64
     }
 
+    /// Returns the LSNs of a page's records that their writer has acknowledged.
+    pub fn acknowledged_lsns_of(&self, page: PageId) -> impl Iterator<Item = Lsn> {
+        let is_acknowledged = |lsn: &Lsn| {
+            self.acknowledged_lsns.get(&self.written_records[lsn].epoch).is_some_and(|upto| lsn <= upto)
+        };
+        self.lsns_by_page.get(&page).into_iter().flatten().copied().filter(is_acknowledged)
+    }
+
     /// Returns all pages that were ever written.
     pub fn pages(&self) -> impl Iterator<Item = PageId> {
         self.lsns_by_page.keys().copied()

@@ -6,6 +6,7 @@ mod archives;
 mod checks;
 mod clocks;
 mod compute;
+mod copies;
 mod disk;
 mod fault_injection;
 mod faults;

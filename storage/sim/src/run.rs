@@ -112,6 +112,9 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     if options.script == Some(Script::NodesDownWhileLogsWrap) {
         (plan.has_cold_pages, plan.has_small_logs) = (true, true);
     }
+    if options.script.is_some_and(|script| Script::DAMAGE_SCRIPTS.contains(&script)) {
+        (plan.has_cold_pages, plan.has_small_logs, plan.has_tail_segments) = (true, true, true);
+    }
     if options.script.is_some_and(|script| Script::EMBEDDED_SCRIPTS.contains(&script)) {
         // Use a large log, because wrapping around would by itself give the lagging segment its neighbours' page
         // images.

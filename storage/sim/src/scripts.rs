@@ -1,6 +1,7 @@
 //! Scripted scenarios that random faults produce too rarely. The rest of a run is as usual: invariants are checked
 //! throughout, and at the end all faults stop and the cluster must converge.
 
+mod damage;
 mod losses;
 mod stalls;
 
@@ -60,6 +61,12 @@ pub enum Script {
     /// In an idle embedded cluster, one segment lags. A recovering process relays a neighbouring segment's pages to it,
     /// and dies during the transfer.
     PageDonorDiesInEmbeddedCluster,
+    /// One bit changes in the page store of every node.
+    WrongBitOnEveryNode,
+    /// Two full segments and a tail segment lose their disks, and one bit changes in a leaf of the last full segment.
+    WrongBitInLastCopy,
+    /// Two or three nodes lose their page files, and keep their logs.
+    PageFilesLost,
 }
 
 impl Script {
@@ -80,7 +87,14 @@ impl Script {
         Script::NodesDownWhileLogsWrap,
         Script::EmbeddedPageRequestLost,
         Script::PageDonorDiesInEmbeddedCluster,
+        Script::WrongBitOnEveryNode,
+        Script::WrongBitInLastCopy,
+        Script::PageFilesLost,
     ];
+
+    /// The scripts that damage page stores.
+    pub const DAMAGE_SCRIPTS: [Script; 3] =
+        [Script::WrongBitOnEveryNode, Script::WrongBitInLastCopy, Script::PageFilesLost];
 
     /// The scripts in which all nodes share one log.
     pub const EMBEDDED_SCRIPTS: [Script; 2] =
@@ -113,6 +127,9 @@ impl Script {
             Script::NodesDownWhileLogsWrap => "away-for-a-round",
             Script::EmbeddedPageRequestLost => "embedded-request-lost",
             Script::PageDonorDiesInEmbeddedCluster => "embedded-donor-gone",
+            Script::WrongBitOnEveryNode => "wrong-bit-on-every-node",
+            Script::WrongBitInLastCopy => "wrong-bit-in-last-copy",
+            Script::PageFilesLost => "page-files-lost",
         }
     }
 }
@@ -154,6 +171,9 @@ impl World {
             Script::NodesDownWhileLogsWrap => self.kill_hosts_while_logs_wrap(),
             Script::EmbeddedPageRequestLost => self.stall_transfer(GapFillSender::Peer),
             Script::PageDonorDiesInEmbeddedCluster => self.stall_transfer(GapFillSender::Recovery),
+            Script::WrongBitOnEveryNode => self.flip_a_bit_on_every_host(),
+            Script::WrongBitInLastCopy => self.flip_a_bit_in_the_last_copy(),
+            Script::PageFilesLost => self.lose_page_files(),
         }
     }
 

@@ -13,8 +13,10 @@ use std::task::{Context, Waker};
 
 use redoubt_crypto::Cipher;
 use redoubt_io::{IoBuf, PageDevice, Storage, block_on};
+use redoubt_node::pages::damage::Structure;
 use redoubt_node::pages::error::StoreError;
 use redoubt_node::pages::injected_bugs::StoreBug;
+use redoubt_node::pages::ranges::PageRanges;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_page::{
@@ -31,6 +33,7 @@ const STORE_FILE_NAME: &str = "pages";
 const STORE_ID: u64 = 77;
 const SEGMENT: SegmentId = SegmentId::new(9);
 const STEP_COUNT: usize = 120;
+const PAGES_PER_LEAF: u64 = 64;
 /// The most disk space that an empty page store may use. This allows for the 64 KiB extents that it keeps in reserve,
 /// is filling, or has allocated in advance.
 const MAX_EMPTY_STORE_BYTES: u64 = 28 << 16;
@@ -61,6 +64,8 @@ struct Model {
     pages: BTreeMap<PageId, Rc<Page>>,
     /// The pages that have a corrupted blob.
     corrupted_pages: BTreeSet<PageId>,
+    /// The ranges of pages below the index leaves that were corrupted, except for the pages written since.
+    unlisted_pages: PageRanges,
     applied_lsn: Lsn,
 }
 
@@ -102,14 +107,19 @@ impl Model {
         self.applied_lsn = Lsn::new(self.applied_lsn.get() + 1);
         self.pages.insert(id, Page::blank(id, self.applied_lsn).into());
         self.corrupted_pages.remove(&id);
+        self.unlisted_pages.remove_page(id.get());
         PageUpdate::from_full_image(&copy_with_checksum(&self.pages[&id]))
     }
 
     fn is_acceptable_read_result(&self, id: PageId, read: &ReadResult) -> bool {
         match read {
             Ok(page) => page.as_ref() == self.pages.get(&id).map(Rc::as_ref),
-            Err(error) => matches!(error, StoreError::Corrupt(_)) && self.corrupted_pages.contains(&id),
+            Err(error) => matches!(error, StoreError::Corrupt(_)) && self.may_be_damaged(id),
         }
+    }
+
+    fn may_be_damaged(&self, id: PageId) -> bool {
+        self.corrupted_pages.contains(&id) || self.unlisted_pages.contains(id.get())
     }
 }
 
@@ -173,6 +183,9 @@ impl StoreSimulation {
     }
 
     async fn step(&mut self, step: usize) -> CheckResult {
+        if step > 4 && self.rng.chance_permille(30) {
+            self.flip_bit_in_structure().await?;
+        }
         // Inject more faults in the first steps, because the migration happens then and is short.
         self.inject_faults(if step < 4 { 400 } else { 50 }).await?;
         let (mut next, was_migrating) = (self.model.clone(), self.store.has_version_1_pages());
@@ -200,14 +213,45 @@ impl StoreSimulation {
                 self.coverage.count_event(if was_migrating { "full while migrating" } else { "disk full" });
                 self.check_space().await?;
             }
+            // The index has lost the image under a delta, and nothing was changed.
+            Err(StoreError::Corrupt(id)) if self.model.may_be_damaged(id) => {}
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
+    /// Changes one bit in a structure other than a page, and lets a store that is opened afterwards repair itself.
+    async fn flip_bit_in_structure(&mut self) -> CheckResult {
+        self.machine.kill_countdown_and_seed.set(None);
+        self.machine.storage.set_capacity_bytes(None);
+        self.end_slow_read().await?;
+        self.store = self.open().await?.into();
+        self.store.rewrite_damaged_structures().await?;
+        let mut structures = self.store.structures().await?;
+        let kind = [Structure::Superblock, Structure::List, Structure::InnerNode, Structure::Leaf]
+            [self.rng.next_below(4)];
+        structures.retain(|(other, _)| *other == kind);
+        let Some((_, bytes)) = self.rng.pick(&structures).cloned() else { return Ok(()) };
+        let offset = bytes.start + self.rng.next() % (bytes.end - bytes.start);
+        let byte = self.machine.storage.durable_contents(STORE_FILE_NAME).ok_or("no file")?[offset as usize];
+        self.machine.storage.damage(STORE_FILE_NAME, offset, &[byte ^ 1 << self.rng.next_below(8)]);
+        self.coverage.count_event("bit flipped");
+        let known = self.store.unknown_pages().clone();
+        let mut unlisted = self.open().await?.list_pages(0..u64::MAX, usize::MAX >> 1).await?.unknown;
+        known.iter().for_each(|range| unlisted.remove(range));
+        let most_pages = if kind == Structure::Leaf { PAGES_PER_LEAF } else { 0 };
+        ensure(unlisted.page_count() <= most_pages, "a bit costs too many pages")?;
+        self.model.unlisted_pages.extend(unlisted.iter());
+        self.store = self.open().await?.into();
+        if self.rng.chance_permille(500) {
+            self.store.rewrite_damaged_structures().await?;
+        }
+        self.check_pages().await
+    }
+
     async fn inject_faults(&mut self, permille: u64) -> CheckResult {
         let (machine, id) = (Rc::clone(&self.machine), random_page(&mut self.rng));
-        if self.rng.chance_permille(permille) {
+        if self.rng.chance_permille(permille.max(200)) {
             machine.kill_countdown_and_seed.set(Some((self.rng.next_below(16), self.rng.next())));
         }
         if self.rng.chance_permille(permille) {
@@ -221,7 +265,8 @@ impl StoreSimulation {
             self.end_slow_read().await?;
         }
         if self.slow_read.is_none() && self.rng.chance_permille(150) {
-            let blobs: Vec<_> = self.store.entry(id).await?.unwrap_or_default().blobs().collect();
+            let blobs: Vec<_> =
+                self.store.entry(id).await.ok().flatten().unwrap_or_default().blobs().collect();
             if let Some(blob) = self.rng.pick(&blobs) {
                 let durable_bytes =
                     machine.storage.durable_contents(STORE_FILE_NAME).map_or(0, |bytes| bytes.len() as u64);
@@ -276,7 +321,11 @@ impl StoreSimulation {
     async fn merge_page_change(&mut self, next: &mut Model, id: PageId) -> Result<PageUpdate, StoreError> {
         let records: Vec<u8> =
             (0..1 + self.rng.next_below(2)).flat_map(|_| next.change_page(id, &mut self.rng)).collect();
-        let entry = self.store.entry(id).await?.unwrap_or_default();
+        let entry = match self.store.entry(id).await {
+            Err(StoreError::Corrupt(_)) if next.may_be_damaged(id) => None,
+            entry => entry?,
+        };
+        let entry = entry.unwrap_or_default();
         match self.store.merge_delta(id, entry, &records).await {
             Ok(Some(update)) => {
                 self.coverage.add("delta merged", entry.delta.is_some().into());
@@ -287,6 +336,7 @@ impl StoreSimulation {
             Err(error) => return Err(error),
         }
         next.corrupted_pages.remove(&id);
+        next.unlisted_pages.remove_page(id.get());
         Ok(PageUpdate::from_full_image(&copy_with_checksum(&next.pages[&id])))
     }
 
@@ -298,7 +348,9 @@ impl StoreSimulation {
 
     async fn check_pages(&self) -> CheckResult {
         ensure(self.store.applied_lsn(SEGMENT) == self.model.applied_lsn, "the applied LSN is wrong")?;
-        ensure(self.store.page_ids().await?.iter().eq(self.model.pages.keys()), "other pages are stored")?;
+        let listing = self.store.list_pages(0..u64::MAX, usize::MAX >> 1).await?;
+        let known = self.model.pages.keys().filter(|id| !listing.unknown.contains(id.get()));
+        ensure(listing.stored.iter().eq(known), "other pages are stored")?;
         for id in self.model.pages.keys() {
             ensure(
                 self.model.is_acceptable_read_result(*id, &self.store.read(*id).await),
@@ -360,6 +412,7 @@ impl StoreSimulation {
             Err(StoreError::Lost(_)) => self.coverage.count_event("index rotted"),
             store => {
                 self.store = store?.into();
+                self.coverage.add("index rotted", self.store.has_damaged_structures().into());
                 self.store.run_gc_sweep_step(u64::MAX).await?;
                 self.check_pages().await?;
             }

@@ -6,7 +6,7 @@ use config::LARGE_LOG_CHUNKS;
 pub use config::WorldConfig;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::rc::Rc;
 
 use redoubt_node::log::error::LogError;
@@ -82,6 +82,8 @@ pub(crate) struct HostState {
     pub(crate) is_paused: bool,
     /// Whether part of the host's disk was corrupted, so that the host may never serve again.
     pub(crate) is_damaged: bool,
+    /// Whether a bit has changed in one of the host's page stores. The host must recover from that completely.
+    pub(crate) has_wrong_bit: bool,
     /// Whether the host has ever lost its disk.
     pub(crate) was_wiped: bool,
     pub(crate) is_disk_full: bool,
@@ -116,6 +118,12 @@ pub struct World {
     pub(crate) is_in_fault_free_phase: bool,
     /// Whether the final check has begun to read every page. The workload sends no more reads after that.
     pub(crate) is_reading_all_pages: bool,
+    /// Whether more hosts have been damaged at once than the volume promises to survive. Only safety is checked then.
+    pub(crate) is_beyond_promise: bool,
+    /// Whether the disks are audited around every fault that damages one, and at the end (`copies.rs`).
+    pub(crate) is_audited: bool,
+    /// The pages whose last good copy an injected fault has destroyed.
+    pub(crate) lost_pages: BTreeSet<PageId>,
     pub(crate) flush_bug: FlushBug,
     /// The last status that each segment reported to the simulation.
     pub(crate) statuses: BTreeMap<SegmentId, redoubt_protocol::Status>,
@@ -149,6 +157,7 @@ impl World {
             flush_slowdown_factor: 1,
             is_paused: false,
             is_damaged: false,
+            has_wrong_bit: false,
             was_wiped: false,
             is_disk_full: false,
             is_dead: false,
@@ -180,6 +189,9 @@ impl World {
             events_handled: 0,
             is_in_fault_free_phase: false,
             is_reading_all_pages: false,
+            is_beyond_promise: false,
+            is_audited: false,
+            lost_pages: BTreeSet::new(),
             flush_bug,
             statuses: BTreeMap::new(),
             fault_plan: plan,
@@ -412,7 +424,9 @@ impl World {
             _ => false,
         };
         if is_damage {
-            assert!(self.host_states[host].is_damaged, "host {host} has a sound disk, and says {message:?}");
+            let place = &self.host_states[host];
+            let has_reason = place.is_damaged || place.has_wrong_bit || !self.lost_pages.is_empty();
+            assert!(has_reason, "host {host} has a sound disk, and says {message:?}");
             self.coverage.count_event("segment found damaged");
         }
         let to = Endpoint::from_sender_id(to);

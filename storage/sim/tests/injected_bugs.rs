@@ -29,6 +29,7 @@ fn page_store_bugs_are_caught() {
         FailedCommitFreesLiveBlobs,
         SpaceFreedDuringRead,
         MigrationFreesEarly,
+        DroppedLeafForgotten,
     ] {
         assert!(
             SEEDS.into_iter().any(|seed| redoubt_sim::run_page_store_simulation(seed, Some(bug)).is_err()),
@@ -46,6 +47,15 @@ fn the_simulator_catches_injected_page_discard_bugs() {
         println!("{bug:?}: {found:?}");
         assert!(found.is_some(), "{bug:?} is not caught");
     }
+}
+
+#[test]
+fn deleting_the_last_copy_of_a_page_is_caught() {
+    let bugs = InjectedBugs { protocol: InjectedBug::LostStoreErasedEarly, flush: FlushBug::None };
+    let options =
+        Options { injected_bugs: bugs, script: Some(Script::WrongBitOnEveryNode), ..Options::default() };
+    let mut failures = SCRIPT_SEEDS.filter_map(|seed| run(seed, &options, Trace::Off).failure);
+    assert!(failures.any(|failure| failure.contains("deleted the last good copy")));
 }
 
 #[test]

@@ -212,10 +212,10 @@ fn a_segment_that_is_not_published_yet_counts_as_damaged_with_its_disk() {
     assert_eq!(run(3_021_237, &options, Trace::Off).failure, None);
 }
 
-/// In this seed a recovery replaces two wiped full segments and stalls before it fills them. Damage to the third full
-/// segment would then destroy the only copy of the group's pages.
+/// In this seed a recovery replaces two wiped full segments and stalls before it fills them. The third full segment
+/// is then damaged.
 #[test]
-fn a_host_counts_as_damaged_until_its_new_segments_have_caught_up() {
+fn damage_to_a_third_host_during_a_refill_is_safe() {
     let options = Options { has_tail_segments: true, ..Options::default() };
     assert_eq!(run(3_040_502, &options, Trace::Off).failure, None);
 }

@@ -42,6 +42,13 @@ fn images_for_peers_use_the_bulk_read_path() {
 }
 
 #[test]
+fn damage_to_page_stores_costs_only_the_pages_without_another_copy() {
+    for script in Script::DAMAGE_SCRIPTS {
+        assert_eq!(first_failure(script, 0..20), None);
+    }
+}
+
+#[test]
 fn survives_a_three_vs_three_network_split() {
     assert_eq!(first_failure(Script::ThreeVsThreeNetworkSplit, 0..20), None);
 }
