@@ -13,7 +13,7 @@ use crate::message::{Address, Epochs, PageReply, ReadPage};
 use crate::served_page::{DecompressFn, decode_served_page};
 
 /// The request ID of a response that is a `RepairReply`.
-const REPLY_ID: RequestId = RequestId::new(1 << 63);
+pub(crate) const REPLY_ID: RequestId = RequestId::new(1 << 63);
 /// The bit of a request ID with which the requester says that it understands a `RepairReply`.
 const REQUEST_BIT: u64 = 1 << 62;
 /// The six bits of a request ID from this one on are the base 2 logarithm of the number of pages.
@@ -135,7 +135,9 @@ fn take_u64(rest: &mut &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bytes::SharedBytes;
     use crate::ids::SegmentId;
+    use crate::message::Message;
     use redoubt_page::{MembershipEpoch, PgId, VolumeEpoch};
 
     const PEER: Address = Address { pg: PgId::new(0), segment: SegmentId::new(1) };
@@ -169,6 +171,9 @@ mod tests {
         let ranges = alloc::vec![4..6, 8..64];
         let reply = RepairReply { source, complete_lsn: Lsn::new(8), ranges, pages: alloc::vec![served(9)] };
         let encoded = reply.to_page_reply(PEER);
+        let message = Message::PageReply(encoded.clone());
+        let frame = SharedBytes::from(message.to_bytes());
+        assert_eq!(Message::decode(&frame), Ok(message), "it is longer than a page");
         let decoded = decode(&encoded).expect("it is sound");
         assert_eq!(
             (decoded.source, &decoded.ranges, decoded.pages[0].page_id().get()),

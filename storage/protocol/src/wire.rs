@@ -443,7 +443,7 @@ fn read_batch(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Option<RecordBa
 fn read_page_reply(from: Address, r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Message, DecodeError> {
     let request: RequestId = r.request_id()?;
     let image = read_rest(r, body)?;
-    if image.is_empty() || image.len() > PAGE_BYTES {
+    if image.is_empty() || image.len() > PAGE_BYTES && request != crate::page_repair::REPLY_ID {
         return Err(DecodeError::OutOfRange { field: "page image length", value: image.len() as u64 });
     }
     Ok(Message::PageReply(PageReply { from, request, image }))

@@ -170,6 +170,8 @@ impl<S: Storage> Shard<S> {
             self.repair_image(slot, pg, page).await?;
         }
         self.store_repair_pages().await?;
+        let unknown_count = self.usable_stores().map(|(_, store)| store.unknown_pages().page_count()).sum();
+        self.update_counters(|counters| counters.unknown_pages = unknown_count);
         self.remove_replaced_stores().await?;
         self.mark_repaired_segments_clean();
         Ok(())

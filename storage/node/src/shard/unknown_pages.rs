@@ -70,8 +70,6 @@ impl<S: Storage> Shard<S> {
                 }
             }
         }
-        let unknown_count = self.usable_stores().map(|(_, store)| store.unknown_pages().page_count()).sum();
-        self.update_counters(|counters| counters.unknown_pages = unknown_count);
         Ok(())
     }
 
