@@ -10,6 +10,7 @@ use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_page::PageId;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ use std::time::{Duration, Instant};
 
 const FULL_NODES: [u64; 3] = [1, 3, 5];
 const ROW_COUNT: u64 = 12_000;
-const COUNT_SQL: &str = "SELECT count(*) FROM t WHERE length(v) = 1800";
+const COUNT_SQL: &str = "SELECT count(*) FROM t WHERE length(v) = 1808";
 
 fn start(dir: &Path) -> Server {
     let small = [
@@ -61,7 +62,10 @@ fn create_cluster(name: &str) -> PathBuf {
             "SELECT string_agg(gen_random_uuid()::text, '') v FROM generate_series(1, 50) g, generate_series(1, {count}) h GROUP BY h"
         )
     };
-    server.psql(&format!("CREATE TABLE t AS {}; CREATE TABLE ballast (v text)", rows(ROW_COUNT)));
+    server.psql(&format!(
+        "CREATE TABLE t AS SELECT 'row of t' || v v FROM ({}) r; CREATE TABLE ballast (v text)",
+        rows(ROW_COUNT)
+    ));
     server.psql("VACUUM FREEZE t");
     let loaded = cluster_status(&dir)["writer"]["vdl"].as_u64();
     let is_coalesced = |node: &Value| node["segments"][0]["coalesced"].as_u64() >= loaded;
@@ -77,8 +81,8 @@ fn page_files(dir: &Path, node: u64) -> Vec<PathBuf> {
     entries.map(|entry| entry.expect("an entry").path()).collect()
 }
 
-/// Changes one bit in the index leaf of a stopped node that lists `page`.
-fn flip_bit_in_leaf(dir: &Path, node: u64, page: usize) {
+/// Changes one bit in the index leaf of a stopped node that lists the table's nth page.
+fn flip_bit_in_leaf(dir: &Path, node: u64, nth: usize) {
     let path = &page_files(dir, node)[0];
     let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
     let id = u64::from_str_radix(&name[name.len() - 16..], 16).expect("an ID");
@@ -91,8 +95,19 @@ fn flip_bit_in_leaf(dir: &Path, node: u64, page: usize) {
         let mut staged = StagedUpdates::default();
         store.stage_updates(&mut staged, &[PageUpdate::remove(PageId::new(1 << 17))]).await?;
         store.commit_staged(staged, &[]).await?;
+        let pages = store.page_ids().await?;
+        let mut of_table = Vec::new();
+        for id in &pages {
+            let page = store.read(*id).await?.ok_or("not stored")?;
+            of_table.extend(page.bytes().windows(8).any(|text| text == b"row of t").then_some(id.get()));
+        }
+        let leaf = of_table.get(nth).ok_or("too few pages")? / 64;
+        let earlier_leaves =
+            BTreeSet::from_iter(pages.iter().map(|id| id.get() / 64).filter(|other| *other < leaf));
         let mut leaves = store.structures().await?.into_iter().filter(|(kind, _)| *kind == Structure::Leaf);
-        Ok::<_, Box<dyn std::error::Error>>(leaves.nth(page / 64).ok_or("too few leaves")?.1.start + 9)
+        Ok::<_, Box<dyn std::error::Error>>(
+            leaves.nth(earlier_leaves.len()).ok_or("too few leaves")?.1.start + 9,
+        )
     });
     let offset = offset.expect("a sound store");
     let file = fs::File::options().read(true).write(true).open(path).expect("the file");
@@ -110,7 +125,7 @@ fn damage_images(dir: &Path, node: u64) {
 #[test]
 fn a_wrong_bit_in_each_full_segment_loses_nothing() {
     let dir = create_cluster("three-bits");
-    for (node, page) in FULL_NODES.into_iter().zip([1800, 2200, 2600]) {
+    for (node, page) in FULL_NODES.into_iter().zip([600, 1200, 1800]) {
         flip_bit_in_leaf(&dir, node, page);
     }
     let server = start(&dir);
@@ -124,7 +139,7 @@ fn a_wrong_bit_in_each_full_segment_loses_nothing() {
 #[test]
 fn a_wrong_bit_in_the_last_copy_loses_one_leaf_and_the_status_tells() {
     let dir = create_cluster("last-copy");
-    flip_bit_in_leaf(&dir, 1, 2200);
+    flip_bit_in_leaf(&dir, 1, 1200);
     let files = page_files(&dir, 1);
     for node in [3, 4, 5] {
         fs::remove_dir_all(dir.join(format!("node-{node}"))).expect("it is there");
