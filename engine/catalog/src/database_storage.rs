@@ -1,7 +1,7 @@
 //! Storage operations on whole databases: copying a template, and freeing the storage of a dropped database.
 
 use crate::page_store::{PageStore, open_catalog, scan_heap};
-use crate::rows::{CatalogRow, PgClass, PgCollation};
+use crate::rows::{CatalogRow, PgClass};
 use crate::storage_numbers::{
     has_bootstrap_storage, rel_node_for_class, system_rel_node, unshared_system_relations,
 };
@@ -39,32 +39,6 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
         for (id, old) in found {
             let new = PgClass { relfilenode: copy.0, ..old.clone() };
             target.update(catalog, id, &old.to_datums(), &new.to_datums())?;
-        }
-    }
-    Ok(())
-}
-
-/// Sets the version of the built-in `libc` collations in a newly copied database that has no user data.
-///
-/// # Errors
-/// Fails if a catalog page cannot be read or written.
-pub fn set_collation_version(store: &PageStore<'_>, database: Oid, version: &str) -> PgResult<()> {
-    let session = store.catalog().new_session(database);
-    let target = PageStore::new(store.engine(), store.catalog(), &session, store.txn(), &store.snapshot());
-    for oid in redoubt_functions::collation::EN_US_OIDS {
-        let key = [redoubt_functions::Datum::Oid(oid)];
-        for (id, old) in
-            crate::store::probe_rows::<PgCollation>(&target, crate::index_oids::COLLATION_OID, &key)?
-        {
-            if old.collversion.as_deref() != Some(version) {
-                let new = PgCollation { collversion: Some(version.into()), ..old.clone() };
-                target.update(
-                    catalog_for_row_type::<PgCollation>(),
-                    id,
-                    &old.to_datums(),
-                    &new.to_datums(),
-                )?;
-            }
         }
     }
     Ok(())
@@ -136,10 +110,7 @@ pub fn database_page_count(store: &PageStore<'_>, database: Oid) -> PgResult<i64
 }
 
 /// Whether a database has no user relations with storage.
-///
-/// # Errors
-/// Fails if a catalog page cannot be read.
-pub fn is_empty_database(store: &PageStore<'_>, database: Oid) -> PgResult<bool> {
+pub(crate) fn is_empty_database(store: &PageStore<'_>, database: Oid) -> PgResult<bool> {
     Ok(user_relations(store.engine(), database, &store.snapshot())?.is_empty())
 }
 

@@ -21,6 +21,7 @@ mod identity;
 mod indexes;
 mod journal;
 mod large_objects;
+mod membership_labels;
 mod not_null;
 mod objects;
 mod operators;
@@ -47,6 +48,7 @@ pub use identity::ObjectIdentity;
 pub use indexes::{NewIndex, NewIndexColumn};
 pub use journal::{DdlJournal, DroppedObject};
 pub use large_objects::MAX_LARGE_OBJECT_BYTES;
+pub use membership_labels::MEMBERSHIP_LABEL_PROVIDER;
 pub use objects::ObjectDependencies;
 pub use operators::{NewOperator, OperatorKey};
 pub use ranges::NewRange;
@@ -124,7 +126,7 @@ pub const MAX_NAME_BYTES: usize = 63;
 /// The handle through which one statement modifies the catalogs.
 #[derive(Clone, Copy)]
 pub struct Ddl<'a> {
-    store: &'a dyn WriteStore,
+    pub(crate) store: &'a dyn WriteStore,
     search_path: &'a [Oid],
 }
 

@@ -38,6 +38,7 @@ mod storage_numbers;
 pub mod regnames;
 mod relation;
 pub mod rows;
+mod sort_orders;
 mod sql_bodies;
 mod store;
 mod system;
@@ -51,8 +52,7 @@ mod view;
 pub use bootstrap::{CATALOG_VERSION, bootstrap};
 pub use cache::{Key, PendingInvalidations};
 pub use database_storage::{
-    copy_database, database_page_count, database_relations, drop_database_storage, is_empty_database,
-    prefetch_catalogs, set_collation_version,
+    copy_database, database_page_count, database_relations, drop_database_storage, prefetch_catalogs,
 };
 pub use index_methods::{BLOOM, BRIN, GIN, HNSW, INDEX_METHODS, IVFFLAT, IndexMethod};
 pub use major_upgrade::{MajorUpgrade, export_catalogs, import_catalogs};
@@ -63,6 +63,7 @@ pub use relation::{
     ColumnDefault, Index, IndexColumn, Relation, has_storage, join_expressions, make_attmissingval,
     split_expressions,
 };
+pub use sort_orders::{depends_on_sort_order, set_collation_version};
 pub use storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1};
 pub use store::{CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};

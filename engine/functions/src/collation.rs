@@ -13,7 +13,7 @@ pub(crate) mod ops;
 pub(crate) mod search;
 
 pub use collator::{Collator, CollatorVersion};
-pub use locale::{builtin_locale, language_tag};
+pub use locale::{builtin_locale, language_tag, split_libc_version, without_icu_version};
 pub use nested_domains::{nests_bpchar_or_oidvector_domain, normalize_nested_domains};
 pub use ops::{greatest, least, to_sort_key_form};
 
@@ -34,9 +34,6 @@ const BUILTIN_PROVIDER_VERSION: &str = "1";
 pub const DEFAULT_OID: Oid = 100;
 /// `pg_collation.oid` of `"C"`.
 pub const C_OID: Oid = 950;
-/// The `pg_collation.oid` values of `"en_US.utf8"` and `"en_US"`, the only built-in `libc` collations that sort by a
-/// language's rules.
-pub const EN_US_OIDS: [Oid; 2] = [16010, 16011];
 /// A placeholder for the collation of an expression whose inputs have conflicting collations. It is never stored.
 pub const INDETERMINATE_COLLATION_OID: Oid = Oid::MAX;
 

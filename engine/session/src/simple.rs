@@ -111,9 +111,9 @@ impl Session {
         Ok(())
     }
 
-    /// Adds a hint about collation versions to errors that occur while a dump is being restored, because a dump does
-    /// not record the sort order of its text. A restore session is recognized by two settings that pg_dump's script
-    /// turns off.
+    /// Adds a hint about collation versions to errors that occur while a dump is being restored, because only a dump
+    /// that creates its database records that database's sort order. A restore session is recognized by two
+    /// settings that pg_dump's script turns off.
     fn with_collation_hint(&self, error: PgError) -> PgError {
         use redoubt_error::code::{CHECK_VIOLATION, INVALID_OBJECT_DEFINITION};
         let is_restore = !self.settings.bool(Parameter::CheckFunctionBodies)

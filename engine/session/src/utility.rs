@@ -248,8 +248,8 @@ impl Session {
                 ddl::execute_collation_or_opclass_ddl(self.tx(), statement)?
             }
             UtilityStatement::Load { file } => ddl::load_library(self.tx(), file)?,
-            UtilityStatement::SecurityLabel(provider) => {
-                return Err(ddl::no_label_provider_error(provider.as_deref()));
+            UtilityStatement::SecurityLabel { provider, object, target, label } => {
+                ddl::security_label(self.tx(), provider.as_deref(), *object, target, label.as_deref())?;
             }
             UtilityStatement::CreateCast(create) => ddl::create_cast(self.tx(), create)?,
             UtilityStatement::DropCast { source, target, if_exists, behavior } => {

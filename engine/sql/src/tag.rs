@@ -69,7 +69,7 @@ impl UtilityStatement {
             U::AlterOperator { .. } => "ALTER OPERATOR",
             U::CreateCast(_) => "CREATE CAST",
             U::CollationOrOpclass(statement) => statement.command_tag(),
-            U::SecurityLabel(_) => "SECURITY LABEL",
+            U::SecurityLabel { .. } => "SECURITY LABEL",
             U::DropCast { .. } => "DROP CAST",
             U::Rename(r) => {
                 let object = match r.object {

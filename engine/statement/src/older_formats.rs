@@ -38,17 +38,21 @@ pub enum Migration {
     ViewColumnOrigins = 4,
     /// Migrates TOAST tables. In volume formats up to 5, they had no columns and no index.
     ToastIndexes = 5,
+    /// Makes the catalogs survive a dump. In volume formats up to 7, a dump lost sort orders and the options of
+    /// memberships, and a partitioned table could have storage parameters.
+    DumpableCatalogs = 8,
 }
 
 impl Migration {
     /// All migrations, in the order in which they run.
-    pub const ALL: [Migration; 6] = [
+    pub const ALL: [Migration; 7] = [
         Self::AnalyzeStoredDefinitions,
         Self::JsonbPartitions,
         Self::JsonbHashes,
         Self::OidvectorKeys,
         Self::ViewColumnOrigins,
         Self::ToastIndexes,
+        Self::DumpableCatalogs,
     ];
 
     /// Whether any database may still need this migration.
@@ -90,7 +94,10 @@ impl Migration {
                 }
                 Self::JsonbHashes => index.method == HASH && holds(types::JSONB)?,
                 Self::OidvectorKeys => index.method != HASH && holds(types::OIDVECTOR)?,
-                Self::JsonbPartitions | Self::ViewColumnOrigins | Self::ToastIndexes => false,
+                Self::JsonbPartitions
+                | Self::ViewColumnOrigins
+                | Self::ToastIndexes
+                | Self::DumpableCatalogs => false,
             };
             if is_changed {
                 return Ok(true);

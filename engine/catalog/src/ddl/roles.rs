@@ -94,6 +94,8 @@ impl Ddl<'_> {
     /// Same as [`Ddl::create_role`].
     pub fn rename_role(&self, oid: Oid, name: &str) -> PgResult<()> {
         self.check_role_name(name)?;
+        let (_, old) = self.find_by_oid::<PgAuthid>(index::AUTHID_OID, oid)?;
+        self.rename_role_in_labels(&old.rolname, Some(name))?;
         self.change_role(oid, |row| row.rolname = name.into())
     }
 
@@ -203,6 +205,7 @@ impl Ddl<'_> {
         option: MembershipOption,
         value: Option<bool>,
     ) -> PgResult<()> {
+        self.label_option(role, member, option, value)?;
         let (classoid, provider) = (class::MEMBERSHIP, option.shseclabel_provider(role));
         let key = [Datum::Oid(member), Datum::Oid(classoid), Datum::Text(provider.clone())];
         self.remove_all::<PgShseclabel>(index::SHSECLABEL_OBJECT, &key)?;
@@ -232,6 +235,8 @@ impl Ddl<'_> {
             .detail(details.join("\n")));
         }
         self.remove_memberships(oid)?;
+        self.store_label(oid, &std::collections::BTreeSet::new())?;
+        self.rename_role_in_labels(&row.rolname, None)?;
         for (id, setting) in crate::store::scan_rows::<PgDbRoleSetting>(self.store)? {
             if setting.setrole == oid {
                 self.remove(id, &setting)?;

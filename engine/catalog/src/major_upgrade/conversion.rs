@@ -94,6 +94,7 @@ pub(super) fn convert_row(
 fn convert_membership(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMembers> {
     let ddl = Ddl::new(store, &[]);
     let take_label = |option: MembershipOption| -> PgResult<Option<bool>> {
+        ddl.label_option(row.roleid, row.member, option, None)?;
         let key = [
             Datum::Oid(row.member),
             Datum::Oid(class::MEMBERSHIP),

@@ -370,7 +370,9 @@ impl CatalogView<'_> {
             let mut rows: Vec<PgCollation> =
                 probe_rows_without_ids(store, index::COLLATION_NAME, &[Datum::text(name)])?;
             rows.retain(|row| matches!(row.collencoding, -1 | UTF8_ENCODING_ID));
-            Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<_>>()))
+            let rows =
+                rows.into_iter().map(|row| crate::sort_orders::resolve_alias(store, row).map(Arc::new));
+            rows.collect::<PgResult<Vec<_>>>().map(Some)
         })?;
         Ok(found.expect("a list is never absent"))
     }

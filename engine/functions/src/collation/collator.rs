@@ -23,6 +23,9 @@ pub enum CollatorVersion {
 }
 
 impl CollatorVersion {
+    /// The version of a `libc` locale for which nothing asks for another.
+    pub const LIBC_DEFAULT: CollatorVersion = CollatorVersion::Glibc228;
+
     /// Returns the version string that the catalogs store.
     pub const fn name(self) -> &'static str {
         match self {
@@ -74,7 +77,8 @@ impl CollationRules {
 pub struct Collator {
     pub(super) rules: CollationRules,
     pub(super) locale: Box<str>,
-    pub(super) version: CollatorVersion,
+    /// The version of the sort order.
+    pub version: CollatorVersion,
     /// Whether the collator is deterministic: strings that the collation rules consider equal are then ordered by code
     /// point.
     pub deterministic: bool,

@@ -56,7 +56,10 @@ impl Collation {
     /// # Errors
     /// `22023` for an invalid keyword value, `0A000` for a keyword that the ICU library does not support.
     pub fn icu(locale: &str, deterministic: bool, stored: Option<&str>) -> PgResult<Collation> {
-        let is_for_all = deterministic && stored == Some(CollatorVersion::IcuWithCitextAndJsonb.name());
+        let names_version = without_icu_version(locale) != locale;
+        let locale = without_icu_version(locale);
+        let is_for_all =
+            deterministic && (names_version || stored == Some(CollatorVersion::IcuWithCitextAndJsonb.name()));
         let version = if is_for_all { CollatorVersion::IcuWithCitextAndJsonb } else { CollatorVersion::Icu };
         let collator = Some(get_collator(locale, version, deterministic)?);
         Ok(Collation {
@@ -183,11 +186,19 @@ fn split_locale_and_version(name: &str) -> (&str, CollatorVersion) {
 }
 
 /// Splits the version off a name such as `en_US.UTF-8@glibc-2.26`.
-fn split_libc_version(name: &str) -> (&str, Option<CollatorVersion>) {
+pub fn split_libc_version(name: &str) -> (&str, Option<CollatorVersion>) {
     let split = name
         .rsplit_once('@')
         .and_then(|(locale, version)| Some((locale, CollatorVersion::from_libc_name(version)?)));
     split.map_or((name, None), |(locale, version)| (locale, Some(version)))
+}
+
+/// Removes the version from an ICU locale's name such as `sv@icu4x-2.4-all`.
+pub fn without_icu_version(name: &str) -> &str {
+    match split_locale_and_version(name) {
+        (locale, CollatorVersion::IcuWithCitextAndJsonb) => locale,
+        _ => name,
+    }
 }
 
 /// Returns the canonical spelling of a locale name of provider `builtin`.

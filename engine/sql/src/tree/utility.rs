@@ -100,8 +100,13 @@ pub enum UtilityStatement {
     },
     CreateCast(CreateCast),
     CollationOrOpclass(Box<super::CollationOrOpclassStatement>),
-    /// A SECURITY LABEL statement, with the name of its provider, if given.
-    SecurityLabel(Option<String>),
+    /// A SECURITY LABEL statement.
+    SecurityLabel {
+        provider: Option<String>,
+        object: ObjectType,
+        target: CommentTarget,
+        label: Option<String>,
+    },
     DropCast {
         source: TypeName,
         target: TypeName,

@@ -48,12 +48,10 @@ impl Cursor<'_> {
         self.expect_seq(&["security", "label"])?;
         let provider = if self.eat("for") { Some(self.parse_boolean_or_string()?) } else { None };
         self.expect("on")?;
-        self.parse_commented_object()?;
+        let (object, target) = self.parse_commented_object()?;
         self.expect("is")?;
-        if !self.eat("null") {
-            self.parse_string()?;
-        }
-        Ok(UtilityStatement::SecurityLabel(provider))
+        let label = if self.eat("null") { None } else { Some(self.parse_string()?) };
+        Ok(UtilityStatement::SecurityLabel { provider, object, target, label })
     }
 
     pub(super) fn parse_commented_object(&mut self) -> PgResult<(ObjectType, CommentTarget)> {

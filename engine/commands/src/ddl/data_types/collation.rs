@@ -36,6 +36,7 @@ pub(crate) fn create_collation(
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, "collation \"default\" cannot be copied"));
     }
     row.collversion = definition.text("version")?.map(Arc::from).or(row.collation()?.version());
+    let row = row.with_version_in_locale(scope.catalog().built_in_collation_version()?)?;
     let (namespace, owner) = (place.namespace, scope.session_info().user_oid());
     if let Some(found) =
         scope.catalog().collations_by_name(&place.name)?.iter().find(|other| other.collnamespace == namespace)
@@ -73,9 +74,7 @@ pub(crate) fn configured_collation_version(scope: &StatementScope<'_>) -> Option
 /// Returns the version for a new `libc` collation: the configured one, or else that of this database's built-in
 /// collations.
 fn collator_version_for_new_collation(scope: &StatementScope<'_>) -> PgResult<CollatorVersion> {
-    let built_in = scope.catalog().collation_by_oid(collation::EN_US_OIDS[0])?;
-    let built_in = built_in.and_then(|row| CollatorVersion::from_libc_name(row.collversion.as_deref()?));
-    Ok(configured_collation_version(scope).or(built_in).unwrap_or(CollatorVersion::Glibc228))
+    configured_collation_version(scope).map_or_else(|| scope.catalog().built_in_collation_version(), Ok)
 }
 
 pub(crate) fn refresh_collation_version(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<()> {

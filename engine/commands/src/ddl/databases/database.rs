@@ -4,7 +4,7 @@
 //! copies (`Share`) or drops (`AccessExclusive`) the database checks the registry while holding the lock. So no session
 //! can connect between the check and the command.
 
-use super::database_options::{DatabaseOptions, NewDatabaseOptions, built_in_collation_version};
+use super::database_options::{DatabaseOptions, NewDatabaseOptions};
 use super::tablespace;
 use crate::ddl::roles::role::{permission_denied_error, role_oid, role_oid_by_name};
 use redoubt_catalog::ddl::{Ddl, NewDatabase, class};
@@ -72,9 +72,9 @@ pub fn create_database(
     // The template's sessions have left, but their last commits may not be durable, and so not visible, yet.
     tx.session_info.backend.depend_on_commit(tx.session_info.shared.engine.txns().last_commit_lsn());
     let scope = StatementScope::current(tx)?;
-    let is_empty = redoubt_catalog::is_empty_database(scope.store(), template.oid)?;
+    let is_empty = !redoubt_catalog::depends_on_sort_order(scope.store(), template.oid)?;
     let locale = options.resolve_locale(&scope, &template, is_empty)?;
-    let version = built_in_collation_version(&scope, &locale, &template)?.filter(|_| is_empty);
+    let version = options.built_in_collation_version(&scope, &locale, &template)?.filter(|_| is_empty);
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     let oid = ddl.create_database(&NewDatabase {
         name: name.as_str().into(),
@@ -95,7 +95,7 @@ pub fn create_database(
     })?;
     ddl.set_database_tablespace(oid, place)?;
     redoubt_buffer::run_blocking(|| copy_database(scope.store(), template.oid, oid))?;
-    version.map_or(Ok(()), |version| set_collation_version(scope.store(), oid, version.name()))
+    version.map_or(Ok(()), |version| set_collation_version(scope.store(), oid, version))
 }
 
 /// Locks the template database so that no session can connect to it or drop it, and returns its row.

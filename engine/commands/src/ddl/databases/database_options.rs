@@ -7,7 +7,7 @@ use crate::options::option_boolean;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
-use redoubt_functions::collation::{Collation, CollatorVersion};
+use redoubt_functions::collation::{Collation, CollatorVersion, split_libc_version};
 use redoubt_sql::tree::{DefElem, DefValue};
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
@@ -39,6 +39,8 @@ pub(crate) struct NewDatabaseOptions {
     /// The LOCALE option, in the PostgreSQL versions where it also sets the ICU or builtin provider's locale.
     locale: Option<String>,
     collation_version: Option<String>,
+    /// The version in the name of the `LC_COLLATE` locale. The locale names above are stored without it.
+    named_version: Option<CollatorVersion>,
 }
 
 fn unrecognized_option_error(option: &DefElem) -> PgError {
@@ -133,6 +135,10 @@ impl NewDatabaseOptions {
                 _ => return Err(unrecognized_option_error(option)),
             }
         }
+        read.named_version = read.lc_collate.as_deref().and_then(|name| split_libc_version(name).1);
+        for name in [&mut read.lc_collate, &mut read.lc_ctype, &mut read.locale].into_iter().flatten() {
+            name.truncate(split_libc_version(name).0.len());
+        }
         Ok(read)
     }
 
@@ -161,6 +167,7 @@ impl NewDatabaseOptions {
                 "Use the same {what} as in the template database, or use template0 as template."
             )))
         };
+        let template = &template.without_version_in_locale()?;
         let mut row = template.clone();
         row.datcollate = choose(&self.lc_collate, &template.datcollate, "collation")?;
         row.datctype = choose(&self.lc_ctype, &template.datctype, "LC_CTYPE")?;
@@ -184,28 +191,60 @@ impl NewDatabaseOptions {
             &template.datlocale.clone().unwrap_or_default(),
             what,
         )?;
-        if is_empty && (configured_collation_version(scope).is_some() || !has_same_collator(&row, template)?)
-        {
-            let version = match configured_collation_version(scope) {
+        self.resolve_version(scope, &mut row, template, is_empty)?;
+        row.with_version_in_locale()
+    }
+
+    /// Sets the new database's `datcollversion`.
+    fn resolve_version(
+        &self,
+        scope: &StatementScope<'_>,
+        row: &mut PgDatabase,
+        template: &PgDatabase,
+        is_empty: bool,
+    ) -> PgResult<()> {
+        let chosen = self.named_version.or(configured_collation_version(scope).filter(|_| is_empty));
+        if chosen.is_some() || is_empty && !has_same_collator(row, template)? {
+            let version = match chosen {
                 Some(CollatorVersion::Icu) => CollatorVersion::Icu,
                 _ if row.datlocprovider == 'i' => CollatorVersion::IcuWithCitextAndJsonb,
-                chosen => chosen.unwrap_or(CollatorVersion::Glibc228),
+                chosen => chosen.unwrap_or(CollatorVersion::LIBC_DEFAULT),
             };
             row.datcollversion = Some(version.name().into());
             row.datcollversion = row.collation()?.version();
         }
-        row.datcollversion = self.collation_version.as_deref().map(Arc::from).or(row.datcollversion);
+        if let Some(version) = self.collation_version.as_deref().filter(|_| self.named_version.is_none()) {
+            row.datcollversion = Some(version.into());
+        }
         if !is_empty && row.collation()?.collator != template.collation()?.collator {
             let message = "new collation version is incompatible with that of the template database";
             // Release 0.5.0 accepted any version and kept the template's sort order. It had no glibc sort orders.
-            if row.collation()?.version().as_deref() != Some(CollatorVersion::Icu.name()) {
+            if self.named_version.is_some()
+                || row.collation()?.version().as_deref() != Some(CollatorVersion::Icu.name())
+            {
                 let error = PgError::new(code::INVALID_PARAMETER_VALUE, message);
                 return Err(error.hint("Use template0 as template."));
             }
             scope.tx.warn(code::WARNING, format!("{message}, and is ignored"));
             row.datcollversion.clone_from(&template.datcollversion);
         }
-        Ok(row)
+        Ok(())
+    }
+
+    /// Returns the collation version that the built-in `libc` collations get in a new database copied from an empty
+    /// template, or `None` if they keep the template's version.
+    pub(crate) fn built_in_collation_version(
+        &self,
+        scope: &StatementScope<'_>,
+        row: &PgDatabase,
+        template: &PgDatabase,
+    ) -> PgResult<Option<CollatorVersion>> {
+        if has_same_collator(row, template)? {
+            return Ok(None);
+        }
+        let own = row.collation()?.version().and_then(|name| CollatorVersion::from_libc_name(&name));
+        let chosen = own.or(self.named_version).or(configured_collation_version(scope));
+        Ok(Some(chosen.unwrap_or(CollatorVersion::LIBC_DEFAULT)))
     }
 
     /// Returns the new database's `datlocale`.
@@ -244,23 +283,6 @@ impl NewDatabaseOptions {
 fn has_same_collator(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> {
     let collator = template.collation()?.collator;
     Ok(collator.is_some() && row.collation()?.collator == collator)
-}
-
-/// Returns the collation version that the built-in `libc` collations get in a new database copied from an empty
-/// template, or `None` if they keep the template's version.
-pub(crate) fn built_in_collation_version(
-    scope: &StatementScope<'_>,
-    row: &PgDatabase,
-    template: &PgDatabase,
-) -> PgResult<Option<CollatorVersion>> {
-    if has_same_collator(row, template)? {
-        return Ok(None);
-    }
-    let own = row.collation()?.version().filter(|_| row.datlocprovider == 'c');
-    Ok(own
-        .and_then(|name| CollatorVersion::from_libc_name(&name))
-        .or(configured_collation_version(scope))
-        .or(Some(CollatorVersion::Glibc228)))
 }
 
 /// Checks that the encoding, given by name or number, is UTF-8, the only one supported.

@@ -2,10 +2,10 @@
 
 use super::role::{may_create_roles, permission_denied_error, role_oid, role_oid_by_name};
 use super::role_grants::{self, RoleGrantOptions};
-use redoubt_catalog::ddl::{Ddl, MembershipOption};
+use redoubt_catalog::ddl::{Ddl, MEMBERSHIP_LABEL_PROVIDER, MembershipOption, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{DropBehavior, GrantRole, RoleSpec};
+use redoubt_sql::tree::{CommentTarget, DropBehavior, GrantRole, ObjectType, RoleSpec};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
@@ -59,10 +59,12 @@ fn change_membership(
 ) -> PgResult<()> {
     check_may_administer(scope, role)?;
     let known = scope.catalog().direct_memberships(member)?.iter().find(|row| row.roleid == role).cloned();
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
     let mut changed = Vec::new();
     for (option, value) in
         [(MembershipOption::Inherit, grant.inherit_option), (MembershipOption::Set, grant.set_option)]
     {
+        let value = value.or(ddl.labeled_option(role, member, option)?.filter(|_| grant.is_grant));
         if value.is_some() && value != scope.catalog().membership_option(role, member, option)? {
             changed.push((option, value));
         }
@@ -76,8 +78,35 @@ fn change_membership(
         (Some(old), new) if new.is_none_or(|new| new == old) && (!grant.is_grant || !changed.is_empty()) => {}
         (_, new) => add_member(scope, role, member, grantor, new == Some(true))?,
     }
-    let ddl = Ddl::new(scope.store(), &scope.search_path);
     changed.into_iter().try_for_each(|(option, value)| ddl.set_membership_option(role, member, option, value))
+}
+
+/// Implements SECURITY LABEL. Other providers need loadable libraries, so there is only the one with which a dump
+/// carries the options of memberships.
+pub fn security_label(
+    tx: Transaction<'_>,
+    provider: Option<&str>,
+    object: ObjectType,
+    target: &CommentTarget,
+    label: Option<&str>,
+) -> PgResult<()> {
+    let (Some(MEMBERSHIP_LABEL_PROVIDER), ObjectType::Role, CommentTarget::Object(role)) =
+        (provider, object, target)
+    else {
+        let message = match provider {
+            Some(MEMBERSHIP_LABEL_PROVIDER) => {
+                return Err(PgError::unsupported("a security label on an object other than a role"));
+            }
+            Some(name) => format!("security label provider \"{name}\" is not loaded"),
+            None => "no security label providers have been loaded".into(),
+        };
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    };
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let member = role_oid_by_name(&scope, role.name.last_part().as_str())?;
+    crate::ddl::objects::comment::check_may_comment(&scope, ObjectAddress::new(class::ROLE, member))?;
+    Ddl::new(scope.store(), &scope.search_path).set_membership_label(member, label.unwrap_or_default())
 }
 
 /// Implements `ALTER GROUP ... ADD USER` and `DROP USER`.

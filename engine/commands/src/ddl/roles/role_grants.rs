@@ -4,7 +4,7 @@
 use super::membership::PG_DATABASE_OWNER_OID;
 use super::role::BOOTSTRAP_SUPERUSER;
 use super::role_authority::check_may_manage_superuser;
-use redoubt_catalog::ddl::{Ddl, class};
+use redoubt_catalog::ddl::{Ddl, MembershipOption, class};
 use redoubt_catalog::index_oids::AUTH_MEMBERS_ROLE;
 use redoubt_catalog::rows::PgAuthMembers;
 use redoubt_error::{PgError, PgResult, code};
@@ -190,11 +190,19 @@ fn choose_grantor(
 fn store_membership(
     tx: Transaction<'_>,
     who @ [member, roleid, grantor]: [Oid; 3],
-    terms: RoleGrantOptions,
+    mut terms: RoleGrantOptions,
 ) -> PgResult<()> {
     lock_role(tx, member, LockMode::AccessShare)?;
     lock_role(tx, grantor, LockMode::AccessShare)?;
     let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    // A dump of version 15 has the options in the member's label.
+    for (option, value) in
+        [(MembershipOption::Inherit, &mut terms.inherit), (MembershipOption::Set, &mut terms.set)]
+    {
+        *value = value.or(ddl.labeled_option(roleid, member, option)?);
+        ddl.label_option(roleid, member, option, None)?;
+    }
     let inherit_option = tx.role_row(&scope, member)?.rolinherit;
     let new = PgAuthMembers {
         oid: 0,
@@ -211,7 +219,7 @@ fn store_membership(
         .pop()
         .unwrap_or(new);
     if terms.apply(&mut row) || row.oid == 0 {
-        Ddl::new(scope.store(), &scope.search_path).store_role_grant(row)?;
+        ddl.store_role_grant(row)?;
     } else {
         tx.send_notice(code::SUCCESSFUL_COMPLETION, describe_grant(&scope, "already", who)?);
     }

@@ -50,15 +50,6 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
     check_library_is_built_in(library, &["regress"])
 }
 
-/// Builds the error that SECURITY LABEL always returns, because label providers require loadable libraries.
-pub fn no_label_provider_error(provider: Option<&str>) -> PgError {
-    let message = match provider {
-        Some(name) => format!("security label provider \"{name}\" is not loaded"),
-        None => "no security label providers have been loaded".into(),
-    };
-    PgError::new(code::INVALID_PARAMETER_VALUE, message)
-}
-
 pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol: &str) -> PgResult<()> {
     check_library_is_built_in(library, FUNCTION_LIBRARIES)?;
     if !redoubt_routines::routine::is_library_trigger(symbol)

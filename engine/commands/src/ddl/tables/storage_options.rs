@@ -101,7 +101,10 @@ pub(crate) fn table_options(
 
 /// Rejects storage parameters on a partitioned table, which has no storage.
 pub(crate) fn check_partitioned_table_options(options: &[DefElem]) -> PgResult<()> {
-    if !Behavior::NoPartitionedStorageParameters.is_enabled() || table_options(None, options)?.is_none() {
+    if !Behavior::NoPartitionedStorageParameters.is_enabled() {
+        return merge_options(None, options, &[]).map(drop);
+    }
+    if table_options(None, options)?.is_none() {
         return Ok(());
     }
     Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot specify storage parameters for a partitioned table")

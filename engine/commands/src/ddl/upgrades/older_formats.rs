@@ -2,7 +2,7 @@
 
 use redoubt_analyze::stored;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
-use redoubt_catalog::rows::{PgClass, PgPartitionedTable, PgRewrite};
+use redoubt_catalog::rows::{PgAuthid, PgClass, PgPartitionedTable, PgRewrite};
 use redoubt_catalog::{HASH, index_oids};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};
@@ -34,6 +34,7 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
             let scope = StatementScope::current(tx)?;
             Ddl::new(scope.store(), &scope.search_path).upgrade_old_toast_tables().map(|()| true)
         }
+        Migration::DumpableCatalogs => make_catalogs_dumpable(tx).map(|()| true),
         Migration::JsonbHashes | Migration::OidvectorKeys => Ok(true),
     }
 }
@@ -66,6 +67,29 @@ pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<V
 pub fn rebuild_outdated_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
     tx.lock_relation(&StatementScope::current(tx)?, table, LockMode::AccessExclusive)?;
     crate::ddl::tables::rewrite::rebuild_index(tx, table, index)
+}
+
+fn make_catalogs_dumpable(tx: Transaction<'_>) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let catalog = scope.catalog();
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    ddl.record_collation_versions(catalog.built_in_collation_version()?)?;
+    if let Some(old) = catalog.database_by_oid(catalog.database())? {
+        let new = old.with_version_in_locale()?;
+        if new.datcollate != old.datcollate || new.datctype != old.datctype {
+            ddl.change_database(old.oid, |row| *row = new)?;
+        }
+    }
+    for role in catalog.scan::<PgAuthid>()? {
+        ddl.label_stored_options(role.oid)?;
+    }
+    // These parameters had no effect.
+    for table in catalog.scan::<PgClass>()? {
+        if table.relkind == 'p' && table.reloptions.is_some() {
+            ddl.update_by_oid::<PgClass>(index_oids::CLASS_OID, table.oid, |row| row.reloptions = None)?;
+        }
+    }
+    Ok(())
 }
 
 fn record_view_column_origins(tx: Transaction<'_>) -> PgResult<()> {
