@@ -18,6 +18,7 @@ mod reference_systems;
 mod replication;
 mod report;
 mod reverse_replication;
+mod role_changes;
 mod roles;
 mod schema;
 mod settings;
@@ -112,7 +113,10 @@ pub(crate) fn cut_over(options: &Options) -> Result<cutover::VerificationSummary
     }
     let (mut import, schema) = Import::open(options)?;
     let compared = if import.journal.phase() == ImportPhase::Verified {
-        import.resume_cutover(&schema)?
+        let compared = import.resume_cutover(&schema)?;
+        import.target.run("BEGIN")?;
+        import.copy_role_changes(&schema)?;
+        import.target.run("COMMIT").map(|()| compared)?
     } else {
         let tables = import.copy_and_catch_up(&schema)?;
         import.cut_over(&schema, &tables)?

@@ -202,3 +202,25 @@ tests:
           - exp_labels: { job: redoubt, severity: warning }
             exp_annotations:
               summary: An instance's configuration is not the cluster's. See redoubt ctl config status.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_archive_retention_cut{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtArchiveRetentionCut, eval_time: 20m }
+      - alertname: RedoubtArchiveRetentionCut
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: Backups have expired early for lack of space. See redoubt status.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_slots_lost{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtSlotLost, eval_time: 20m }
+      - alertname: RedoubtSlotLost
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: The changes of a replication slot were discarded. See redoubt status.

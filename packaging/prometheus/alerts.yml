@@ -67,6 +67,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Some moments cannot be restored. See redoubt ctl backup list.
+      - alert: RedoubtArchiveRetentionCut
+        expr: redoubt_archive_retention_cut > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Backups have expired early for lack of space. See redoubt status.
+      - alert: RedoubtSlotLost
+        expr: redoubt_slots_lost > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The changes of a replication slot were discarded. See redoubt status.
       - alert: RedoubtArchiveDamaged
         expr: increase(redoubt_archive_damaged_total[1h]) > 0
         labels: { severity: critical }

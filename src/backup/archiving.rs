@@ -271,6 +271,7 @@ pub(crate) fn current_status() -> Option<ArchiverStatus> {
     Some(ArchiverStatus {
         proven: drills.verified_point().map(Into::into),
         warnings,
+        retention_cut: status.is_retention_cut,
         archived_lsn: PgLsn(status.archived_up_to.lsn).to_string(),
         lag_ms: Time::now().duration_since(status.archived_up_to.time).as_millis() as u64,
         failures: status.failed_count,
@@ -293,6 +294,7 @@ pub(crate) fn update_archive_metrics() {
         ("redoubt_archive_lsn", status.archived_up_to.lsn.get() as f64),
         ("redoubt_archive_lag_seconds", lag.as_secs_f64()),
         ("redoubt_archive_window_seconds", window.as_secs_f64()),
+        ("redoubt_archive_retention_cut", status.is_retention_cut.into()),
         ("redoubt_archive_bytes", status.archive_bytes as f64),
         ("redoubt_archive_proven_lsn", proven.lsn.get() as f64),
         ("redoubt_archive_proven_timestamp_seconds", proven.time.0 as f64 / 1e6),
@@ -356,7 +358,7 @@ impl ArchiverHost for WriterArchiverHost {
                 timeout_s => Duration::from_secs(timeout_s),
             },
             retention: Duration::from_secs(number(Parameter::ArchiveRetention)),
-            max_size_bytes: number(Parameter::ArchiveSize) << 20,
+            max_size_bytes: Some(number(Parameter::ArchiveSize) << 20).filter(|bytes| *bytes > 0),
             page_sorted_log_lag_bytes: number(Parameter::ArchiveHeadLag) << 10,
             scrub_bytes_per_s: number(Parameter::ArchiveScrubRate) << 10,
         }

@@ -65,13 +65,16 @@ impl WriterServices {
         let copy_checker = PageCopyChecker::start(&volume, engine.pool(), instance, &start.directory)?;
         crate::instance::checks::serve_request_socket(start, instance, Some(Arc::downgrade(&copy_checker)));
         let (port, nodes) = (instance.settings().int(Parameter::Port), storage.embedded_shards.clone());
+        let txns = engine.txns().clone();
         Ok(Self {
             storage,
             copy_checker,
-            reclaimer: SpaceReclaimerHandle::start(engine.clone()).map_err(Error::ThreadSpawn)?,
+            reclaimer: SpaceReclaimerHandle::start(engine.clone(), volume.clone(), start.directory.clone())
+                .map_err(Error::ThreadSpawn)?,
             control_socket: ControlSocket::serve(home, move || WriterStatus {
                 io_method: io_method.clone(),
                 embedded_nodes: nodes.as_deref().map(EmbeddedNodeDamage::collect),
+                lost_slots: txns.change_log_summary().lost_slots,
                 origin_error: cloning::last_error(),
                 ..WriterStatus::collect(&volume, &zones, port as u16, archiving::current_status())
             }),

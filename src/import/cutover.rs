@@ -8,7 +8,7 @@ use super::replication::POLL_INTERVAL;
 use super::report::ComparisonReport;
 use super::schema::{ImportStage, Schema, SchemaEntry};
 use super::tables::{self, Checksum, ReplicatedChanges, Table};
-use super::{Import, check, error_with_list, jobs, roles};
+use super::{Import, check, error_with_list, jobs};
 use crate::error::{Context, Error, Result};
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
@@ -83,6 +83,10 @@ impl std::fmt::Display for VerificationSummary {
 impl Import<'_> {
     /// Performs the cutover. If it fails, the target continues to replicate from the source.
     pub(super) fn cut_over(&mut self, schema: &Schema, tables: &[Table]) -> Result<VerifiedContents> {
+        // Try the roles first, so that a failure does not cost the time of the comparison.
+        self.target.run("BEGIN")?;
+        self.copy_role_changes(schema)?;
+        self.target.run("ROLLBACK")?;
         self.wait_for_writers()?;
         self.catch_up(schema, tables)?;
         self.set_subscription_enabled(false)?;
@@ -120,7 +124,6 @@ impl Import<'_> {
         self.target.run("BEGIN")?;
         if !self.options.is_reverse_replication {
             self.create_remaining_objects(schema)?;
-            roles::clear_unfinished_marker(&mut self.source, &mut self.target)?;
             self.target.run(&journal::insert_phase_row_sql(ImportPhase::Verified))?;
         }
         if let Some((view, error)) = self.refresh_views(schema)?.into_iter().next() {
@@ -132,6 +135,9 @@ impl Import<'_> {
                 self.options.source_and_target_labels()[0]
             )
             .into());
+        }
+        if !self.options.is_reverse_replication {
+            self.copy_role_changes(schema)?;
         }
         self.target.run("COMMIT")?;
         if !self.options.is_reverse_replication {

@@ -1,7 +1,7 @@
 //! Reports all differences between the two servers, apart from the rows that the cutover synchronises.
 //!
-//! A difference may be intended, such as an object that the user substituted on the target, or a role that was locked
-//! to stop writes. So a difference is only reported, and is not an error.
+//! A difference may be intended, such as an object that the user substituted on the target, or a role that the target
+//! had before. So a difference is only reported, and is not an error.
 
 use super::connection::Connection;
 use super::journal::ImportJournal;
@@ -26,7 +26,8 @@ const UNMIGRATED_OBJECTS_SQL: &str = "
     WHERE NOT indisvalid AND relkind = 'i';
     SELECT format('the access method %I of %s (its rows are moved)', amname, c.oid::regclass)
     FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE relkind IN ('r', 'p', 'm') AND amname <> 'heap';
-    SELECT 'the security label of ' || pg_describe_object(classoid, objoid, 0) FROM pg_shseclabel";
+    SELECT 'the security label of ' || pg_describe_object(classoid, objoid, 0) FROM pg_shseclabel
+    WHERE provider <> 'redoubt' AND classoid <> 'pg_auth_members'::regclass";
 /// A query that lists the objects that a dump omits because of their schema or extension, each with its description and
 /// its extension's name. Extensions' C functions are not listed, because the two servers implement them differently.
 const OBJECTS_NOT_IN_DUMP_SQL: &str = "
@@ -52,7 +53,7 @@ const PROPERTIES_SQL: &str = "
     SELECT u.rolname, format('ROLE MEMBERSHIP %s IN %s', u.rolname, pg_get_userbyid(roleid)),
         format('ADMIN %s, INHERIT %s, SET %s', bool_or(admin_option),
             bool_or(coalesce((j ->> 'inherit_option')::bool, rolinherit)), bool_or(coalesce((j ->> 'set_option')::bool, true)))
-    FROM pg_auth_members m JOIN pg_roles u ON u.oid = member, to_jsonb(m) j WHERE rolname !~ '^pg_' GROUP BY 1, 2;
+    FROM pg_auth_members m JOIN pg_roles u ON u.oid = member, $membership j WHERE rolname !~ '^pg_' GROUP BY 1, 2;
     SELECT rolname, concat(CASE setrole WHEN 0 THEN 'SETTING ' ELSE 'ROLE SETTING ' || rolname || ' ' END,
         lower(split_part(s, '=', 1)), CASE WHEN setdatabase <> 0 THEN ' in the database' END), substr(s, strpos(s, '=') + 1)
     FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s, pg_database d
@@ -118,6 +119,11 @@ impl Import<'_> {
         tracing::info!("comparing schemas, roles and settings");
         let mut report = self.new_report(schema);
         self.compare_definitions(schema, &mut report);
+        if !self.options.is_reverse_replication {
+            let notes =
+                roles::existing_role_notes(&mut self.source, &mut self.target, schema, &self.journal)?;
+            report.lines.extend(notes);
+        }
         self.compare_properties(schema, &mut report)?;
         self.compare_server_settings(&mut report)?;
         self.target.run("BEGIN")?;
@@ -175,11 +181,18 @@ impl Import<'_> {
         schema: &Schema,
         report: &mut ComparisonReport,
     ) -> Result<()> {
-        let mut query = PROPERTIES_SQL.to_owned();
+        let mut query = PROPERTIES_SQL.replace("$membership", roles::MEMBERSHIP_JSON_SQL);
         if roles::can_read_passwords(&mut self.source)? && roles::can_read_passwords(&mut self.target)? {
             query = format!("{query}; {PASSWORDS_SQL}");
         } else {
-            report.lines.push("Not moved: the roles' passwords, which the role may not read".into());
+            let mut users =
+                self.source.query_column("SELECT rolname FROM pg_roles WHERE rolcanlogin ORDER BY 1")?;
+            let passed_over = super::rds::service_roles(&mut self.source)?;
+            users.retain(|user| !passed_over.contains(user));
+            let users = users.join(", ");
+            report
+                .lines
+                .push(format!("Not moved: the roles' passwords, which the role may not read: {users}"));
         }
         if self.source.major_version().min(self.target.major_version()) >= 15 {
             query = format!("{query}; {PARAMETER_PRIVILEGES_SQL}");

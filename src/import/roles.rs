@@ -23,7 +23,11 @@ use std::collections::BTreeMap;
 const LIST_QUOTE_SETTINGS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
 
-const ROLE_SETTINGS_SQL: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
+pub(super) const ROLE_SETTINGS_SQL: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
+/// The row `m` of `pg_auth_members` as JSON, including the options that Redoubt's version 15 stores elsewhere.
+pub(super) const MEMBERSHIP_JSON_SQL: &str = "jsonb_concat(to_jsonb(m), coalesce((
+    SELECT jsonb_object_agg(split_part(provider, ' ', 1) || '_option', label) FROM pg_shseclabel
+    WHERE objoid = m.member AND classoid = m.tableoid AND split_part(provider, ' ', 2) = m.roleid::text), '{}'))";
 /// A query that lists role memberships. From PostgreSQL 16 on, a membership has options, and one row per grantor. A
 /// superuser's grants are recorded under the bootstrap superuser (OID 10).
 const MEMBERSHIPS_SQL: &str = "
@@ -32,7 +36,7 @@ const MEMBERSHIPS_SQL: &str = "
         'SET ' || nullif(bool_or((j ->> 'set_option')::bool), true))
     FROM pg_auth_members m JOIN pg_roles r ON r.oid = roleid JOIN pg_roles u ON u.oid = member
         LEFT JOIN pg_roles g ON g.oid = grantor AND grantor <> 10 AND $by_grantor AND to_jsonb(m) ? 'set_option',
-        to_jsonb(m) j, CAST(j ->> 'inherit_option' AS bool) inherits
+        $membership j, CAST(j ->> 'inherit_option' AS bool) inherits
     GROUP BY r.rolname, u.rolname, g.rolname, u.rolinherit ORDER BY 1, 2, 3";
 
 /// Returns the schema entries that create the source's roles. Their IDs are negative, so that they cannot collide with
@@ -82,7 +86,7 @@ pub(super) fn read_role_entries(
     for [role, setting] in source.query_rows(ROLE_SETTINGS_SQL)? {
         let setting = setting.split_once('=').filter(|(name, _)| *name != UNFINISHED);
         let Some((id, (name, value))) = ids.get(&role).zip(setting) else { continue };
-        let sql = alter_role_set_sql(&role, name, value);
+        let sql = format!("ALTER ROLE {} {}", quote_remote_name(&role), set_clause(name, value));
         add("ROLE SETTING", &format!("{role} {name}"), ImportStage::Privilege, sql, None, vec![*id]);
     }
     let mut memberships = memberships(source, by_grantor)?;
@@ -182,7 +186,7 @@ fn roles_left_by_abandoned_import(
 
 /// Returns three strings for each role on the source: its name, its non-default CREATE ROLE options, and its remaining
 /// options, which have their default values.
-fn role_definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
+pub(super) fn role_definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
         if can_read_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };
     let lacks_password = if catalog == "pg_authid" { "rolpassword IS NULL" } else { "false" };
@@ -202,18 +206,20 @@ fn role_definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     ))
 }
 
-fn alter_role_set_sql(role: &str, name: &str, value: &str) -> String {
+/// Returns the SET clause of ALTER ROLE.
+pub(super) fn set_clause(name: &str, value: &str) -> String {
     let list =
         split_identifiers(value).filter(|list| LIST_QUOTE_SETTINGS.contains(&name) && !list.is_empty());
     let values: Vec<_> =
         list.unwrap_or_else(|| vec![value.into()]).iter().map(|value| quote_literal(value)).collect();
-    format!("ALTER ROLE {} SET {} TO {}", quote_remote_name(role), quote_remote_name(name), values.join(", "))
+    format!("SET {} TO {}", quote_remote_name(name), values.join(", "))
 }
 
 /// Returns each membership as its role, member, grantor and options.
-fn memberships(source: &mut Connection, by_grantor: bool) -> Result<Vec<[String; 4]>> {
+pub(super) fn memberships(source: &mut Connection, by_grantor: bool) -> Result<Vec<[String; 4]>> {
     let passed_over = service_roles(source)?;
-    let mut rows = source.query_rows(&MEMBERSHIPS_SQL.replace("$by_grantor", &by_grantor.to_string()))?;
+    let sql = MEMBERSHIPS_SQL.replace("$membership", MEMBERSHIP_JSON_SQL);
+    let mut rows = source.query_rows(&sql.replace("$by_grantor", &by_grantor.to_string()))?;
     rows.retain(|[role, member, _, _]| !passed_over.contains(role) && !passed_over.contains(member));
     Ok(rows)
 }

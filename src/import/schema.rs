@@ -275,8 +275,10 @@ impl Schema {
             .iter()
             .filter(|entry| entry.should_skip_global_entry(journal) && !entry.is_created(journal));
         global.extend(passed_over.map(|entry| &entry.name));
+        // The cutover copies the changes of roles.
         global
             .iter()
+            .filter(|name| !name.starts_with("ROLE "))
             .for_each(|name| tracing::warn!("{name} has changed on the source; the change is not copied"));
         if changed.is_empty() {
             return Ok(());
@@ -411,13 +413,13 @@ impl SchemaEntry {
         journal::insert_sql(JournalRowKind::Created, &self.name, &self.digest())
     }
 
-    fn is_created(&self, journal: &ImportJournal) -> bool {
+    pub(super) fn is_created(&self, journal: &ImportJournal) -> bool {
         journal.digests(JournalRowKind::Created, &self.name).contains(&self.digest())
     }
 
-    /// Returns whether it is too late to copy this role or database property to the target. Near the cutover, users
-    /// stop writes to the source with NOLOGIN, REVOKE CONNECT or a read-only default, and those changes must not be
-    /// copied.
+    /// Returns whether it is too late to simply create this role or database property on the target. Near the cutover,
+    /// users stop writes to the source with REVOKE CONNECT or a read-only default, and those changes must not be
+    /// copied. [`super::role_changes`] decides about roles.
     fn should_skip_global_entry(&self, journal: &ImportJournal) -> bool {
         let is_late = || {
             self.stage == ImportStage::Privilege

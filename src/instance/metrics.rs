@@ -237,6 +237,9 @@ impl MetricSources {
             gauge!("redoubt_data_failures_tolerated").set(data);
         }
         let Some(status) = self.volume.get().map(Volume::status) else { return self.prometheus.render() };
+        let change_log = self.engine.txns().change_log_summary();
+        gauge!("redoubt_slots_lost").set(change_log.lost_slots.len() as f64);
+        gauge!("redoubt_slots_retained_bytes").set(change_log.retained_bytes as f64);
         counter!("redoubt_redo_bytes_total").absolute(status.redo_bytes);
         counter!("redoubt_hedged_reads_total").absolute(status.hedged_reads);
         counter!("redoubt_damaged_reads_total").absolute(status.damaged_reads);

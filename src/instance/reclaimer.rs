@@ -1,10 +1,12 @@
-//! The writer's thread that reclaims space: it frees dropped relations, discards free extents, and truncates the commit
-//! status and commit timestamps.
+//! The writer's thread that reclaims space: it frees dropped relations, discards free extents, empties the change log's
+//! old pages, and truncates the commit status and commit timestamps.
 
 use redoubt_access::Engine;
 use redoubt_buffer::SpaceReclaimGuard;
+use redoubt_client::{Volume, VolumeError};
 use redoubt_error::PgResult;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -14,6 +16,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that a shutdown waits for a round of reclaiming space that is blocked on storage. A round can safely be
 /// interrupted after any log record.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// A node reports that its disk is nearly full when less than this is free.
+const LOW_DISK_BYTES: u64 = 1 << 30;
 
 /// A handle to the thread that reclaims space.
 pub(crate) struct SpaceReclaimerHandle {
@@ -23,7 +27,7 @@ pub(crate) struct SpaceReclaimerHandle {
 }
 
 impl SpaceReclaimerHandle {
-    pub(crate) fn start(engine: Arc<Engine>) -> io::Result<Self> {
+    pub(crate) fn start(engine: Arc<Engine>, volume: Volume, directory: PathBuf) -> io::Result<Self> {
         let (stop, stopping) = mpsc::channel();
         let run = move || {
             let mut last = Ok(false);
@@ -32,7 +36,7 @@ impl SpaceReclaimerHandle {
                 if !matches!(stopping.recv_timeout(pause), Err(RecvTimeoutError::Timeout)) {
                     return;
                 }
-                let outcome = run_space_reclaim_round(&engine);
+                let outcome = run_space_reclaim_round(&engine, spare_disk_bytes(&volume, &directory));
                 if let (Ok(_), Err(error)) = (&last, &outcome) {
                     tracing::warn!(error = error.message(), "could not reclaim space; retrying");
                 }
@@ -52,12 +56,25 @@ impl SpaceReclaimerHandle {
 }
 
 /// Runs one round of reclaiming. Returns whether more work is left.
-fn run_space_reclaim_round(engine: &Engine) -> PgResult<bool> {
+fn run_space_reclaim_round(engine: &Engine, spare_disk_bytes: Option<u64>) -> PgResult<bool> {
     let freeing = SpaceReclaimGuard::begin();
     engine.free_dead_storage()?;
-    if engine.space().discard_free_extents()? {
+    if engine.space().discard_free_extents()? || engine.txns().trim_change_log(spare_disk_bytes)? {
         return Ok(true);
     }
     drop(freeing);
     Ok(engine.txns().truncate_status_pages()? || engine.txns().trim_commit_timestamps()?)
+}
+
+/// Returns how much more can be written if a node's disk is about to fill. The nodes do not say how much is left, but
+/// on one machine the writer's directory shares their disk.
+fn spare_disk_bytes(volume: &Volume, directory: &Path) -> Option<u64> {
+    if !volume.is_disk_low() {
+        return None;
+    }
+    if matches!(volume.reserve_unless_stalled(1, 0), Err(VolumeError::DiskFull)) {
+        return Some(0);
+    }
+    let shortfall = redoubt_archive::free_space_shortfall_bytes(directory, LOW_DISK_BYTES).unwrap_or(0);
+    Some(LOW_DISK_BYTES.saturating_sub(shortfall))
 }

@@ -43,6 +43,8 @@ pub(crate) struct WriterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin_error: Option<String>,
     pub(crate) archiver: Option<ArchiverStatus>,
+    /// The replication slots whose changes were discarded.
+    pub(crate) lost_slots: Vec<String>,
     /// The number of segments that each protection group should have. `None` if the status comes from an earlier
     /// release, which always had six.
     pub(crate) copies: Option<usize>,
@@ -86,6 +88,8 @@ pub(crate) struct ArchiverStatus {
     /// Problems found by restore tests, the archive scrub and other instances.
     #[serde(default)]
     pub(crate) warnings: Vec<String>,
+    /// Whether the restore window is shorter than the retention time, because the archive lacked space.
+    pub(crate) retention_cut: bool,
 }
 
 /// A point in time in the archive, in the formats that users give as recovery targets.
@@ -269,6 +273,7 @@ impl WriterStatus {
             origin_lsn: volume.base_image_lsn().map(|lsn| lsn.get()),
             origin_error: None,
             archiver,
+            lost_slots: Vec::new(),
             copies: Some(status.copies.count()),
             copies_missing: 0,
             tolerates: None,

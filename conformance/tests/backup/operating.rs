@@ -134,6 +134,9 @@ fn archive_size_and_age_limits_are_enforced_but_snapshots_are_kept() {
             || count_backup_entries(&home.0, "base_backups") == 2
     });
     assert!(restore_error(&home.0, &["--name", "first"]).contains("is not in the archive"));
+    let status = redoubt_conformance::members::cluster_status(&home.0);
+    assert!(status["warnings"].to_string().contains("archive_retention"), "{status:#}");
+    assert!(Server::read_log(&home.0).contains("because the archive exceeds redoubt.archive_size"));
     assert_eq!(server.stop(), Some(0));
     verify_archive(&home.0).expect("what is left is whole");
     let oldest = list_backups(&home.0)["windows"][0]["from"]["time"].clone();

@@ -85,3 +85,75 @@ fn old_sort_orders_are_restored_from_a_dump_with_the_hinted_setting() {
     assert_eq!(restore("icu4x-2.4"), "");
     assert_old_orders(&server, "english");
 }
+
+/// Restores the output of `pg_dumpall` into a new cluster of the given version.
+fn restore_into_new_cluster(server: &Server, major: u32) -> Server {
+    let home = scratch_dir("dumped-cluster");
+    let mut dump = std::process::Command::new("pg_dumpall");
+    dump.args(["-h127.0.0.1", "-Upostgres", &format!("-p{}", server.port), "-f"]).arg(home.join("all.sql"));
+    assert!(dump.status().expect("pg_dumpall runs").success());
+    let version = format!("--postgres-version={major}");
+    let restored = Server::start_with(&home.join("data"), redoubt_conformance::unused_port(), &[&version]);
+    let output = restored.psql_command().arg("-qf").arg(home.join("all.sql")).output().expect("psql runs");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.lines().all(|line| line.contains("role \"postgres\" already exists")), "{errors}");
+    restored
+}
+
+#[test]
+fn a_dump_names_old_sort_orders() {
+    let server = Server::start(&unpack_old_directory("format-6-orders"));
+    server.psql(
+        "CREATE TABLE later (w text COLLATE \"en_US\" CHECK (w < 'b')); INSERT INTO later VALUES ('_z')",
+    );
+    let restored = restore_into_new_cluster(&server, 15);
+    assert_old_orders(&restored, "english");
+    assert_eq!(restored.psql("SELECT min(w) FROM built_in UNION ALL TABLE later"), "_z\n_z");
+    assert_eq!(psql_output(&restored, "swedish", "SELECT j FROM words ORDER BY j LIMIT 1"), "\"Z\"");
+}
+
+#[test]
+fn a_template_that_depends_on_its_sort_order_keeps_it() {
+    let server = Server::start(&scratch_dir("template-orders").join("data"));
+    for (definition, may_change) in [
+        (
+            "CREATE TYPE seconds AS RANGE (subtype = float8); CREATE COLLATION own (locale = 'de_DE.UTF-8')",
+            true,
+        ),
+        ("CREATE TYPE words AS RANGE (subtype = text); CREATE DOMAIN shelf AS words DEFAULT '[B,c]'", false),
+        ("CREATE TYPE documents AS RANGE (subtype = jsonb)", false),
+        ("CREATE TABLE pages (slug text) PARTITION BY RANGE (slug)", false),
+    ] {
+        server.psql("CREATE DATABASE model");
+        assert_eq!(psql_output(&server, "model", definition), "");
+        let copied = server.try_psql("CREATE DATABASE shop TEMPLATE model LOCALE 'en_US.UTF-8@glibc-2.26'");
+        if may_change {
+            let locale = "SELECT collcollate FROM pg_collation WHERE collname = 'own'";
+            assert_eq!(psql_output(&server, "shop", locale), "de_DE.UTF-8@glibc-2.28", "{copied:?}");
+            server.psql("DROP DATABASE shop");
+        } else {
+            assert!(copied.is_err_and(|error| error.contains("incompatible")), "{definition}");
+        }
+        server.psql("DROP DATABASE model");
+    }
+}
+
+#[test]
+fn a_dump_has_the_memberships_and_sort_orders_of_format_7() {
+    let server = Server::start(&unpack_old_directory("format-7-undumped"));
+    server.psql("ALTER ROLE payroll RENAME TO wages");
+    for major in [15, 18] {
+        let restored = restore_into_new_cluster(&server, major);
+        let memberships =
+            "SELECT pg_has_role('helpdesk', 'wages', 'USAGE'), pg_has_role('helpdesk', 'wages', 'SET'),
+            pg_has_role('helpdesk', 'boss', 'SET'), pg_has_role('clerk', 'wages', 'USAGE')";
+        assert_eq!(restored.psql(memberships), "f|t|f|t");
+        assert_eq!(restored.psql("SELECT count(*), '11' < '1-1' COLLATE rds FROM log"), "2|t");
+        assert_eq!(
+            psql_output(&restored, "moved", "SELECT '11'::text < '1-1', '11' < '1-1' COLLATE newer"),
+            "t|f"
+        );
+    }
+    let refused = server.try_psql("ALTER TABLE log SET (fillfactor = 70)");
+    assert!(refused.is_err_and(|error| error.contains("unrecognized parameter")));
+}

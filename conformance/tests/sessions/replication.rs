@@ -100,9 +100,12 @@ fn a_slot_that_falls_too_far_behind_is_lost_and_others_are_not() {
             expected
         );
     }
+    assert!(Server::read_log(&server.dir).contains("invalidating replication slot \"idle\""));
     let server = Server::start_with(&server.kill(), unused_port(), LOGICAL_REPLICATION_ARGS);
     let mut client = RawClient::open_session(server.port);
     assert_eq!(["idle", "read"].map(|slot| query_summary(&mut client, &changes(slot))), ["55000", "0"]);
+    let status = redoubt_conformance::members::cluster_status(&server.dir);
+    assert_eq!(status["writer"]["lost_slots"].to_string(), r#"["idle"]"#);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 mod origins;
 mod reader;
+mod retention;
 mod ring;
 mod slots;
 mod state_store;
@@ -23,6 +24,7 @@ use crate::manager::{TxnManager, now_us};
 use crate::transaction::Txn;
 use crate::xid::Xid;
 pub use reader::{ChangeLogEnd, ChangeReader, LoggedChange};
+pub use retention::ChangeLogSummary;
 pub use ring::LoggedCommit;
 pub(crate) use ring::PendingLogItem;
 use ring::{ChangeLogPosition, PageRing};
@@ -42,6 +44,7 @@ pub(crate) struct ChangeLog {
     /// The state of the change log. A commit holds this lock while it is logged, so that the log is in commit LSN
     /// order.
     state: Mutex<ChangeLogState>,
+    last_summary: Mutex<ChangeLogSummary>,
 }
 
 #[derive(Default)]
@@ -192,6 +195,7 @@ impl ChangeLog {
             is_enabled: AtomicBool::new(false),
             max_pages: AtomicU64::new(u64::MAX),
             state: Mutex::default(),
+            last_summary: Mutex::default(),
         }
     }
 
@@ -317,18 +321,15 @@ impl ChangeLog {
     fn ensure_free_space(&self, state: &mut ChangeLogState) -> PgResult<usize> {
         if state.ring().free_bytes() == 0 {
             let oldest = state.ring().oldest_page_number;
-            let mut needed = state
-                .slots
-                .values()
-                .map(|slot| slot.cursor.first_page)
-                .chain(state.first_page_by_running_xid.values().copied());
-            let reuses = !needed.any(|page| page == oldest)
+            let reuses = oldest < state.first_needed_page()
                 || state.ring().page_count() >= self.max_pages.load(Ordering::Relaxed);
+            let lost = if reuses { state.slots_needing_pages_before(oldest + 1) } else { Vec::new() };
             // These slots are invalidated regardless of the transaction's outcome.
-            if reuses && state.slots.values().any(|slot| slot.cursor.first_page == oldest) {
+            if !lost.is_empty() {
                 log_current_timestamp_record(&self.space)?;
             }
             state.ring.as_mut().expect("it has just been read").start_new_page(&self.space, reuses)?;
+            state.log_lost_slots(&lost, "it exceeds max_slot_wal_keep_size");
         }
         Ok(state.ring().free_bytes())
     }

@@ -51,8 +51,8 @@ mod xid;
 
 pub use backend::{Backend, BackendId};
 pub use changes::{
-    AcquiredSlot, ChangeLogEnd, ChangeReader, LoggedChange, LoggedCommit, SlotDefinition, SlotStatistics,
-    SlotStatus,
+    AcquiredSlot, ChangeLogEnd, ChangeLogSummary, ChangeReader, LoggedChange, LoggedCommit, SlotDefinition,
+    SlotStatistics, SlotStatus,
 };
 pub use combo::RowCommandId;
 pub use commit_record::{

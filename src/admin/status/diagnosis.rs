@@ -346,6 +346,12 @@ impl DiagnosisBuilder {
                 "free space, or drop a table; nothing has to be restarted",
             );
         }
+        for slot in &writer.lost_slots {
+            self.warn(
+                format!("replication slot \"{slot}\" is lost, because its changes exceeded their limit or the disk"),
+                "drop the slot, and give its client a new copy of the data",
+            );
+        }
         if let Some(error) = &writer.origin_error {
             self.add_degraded(
                 format!("the volume still depends on its origin: {error}"),
@@ -525,6 +531,12 @@ impl DiagnosisBuilder {
                 "check that its store answers, and is fast enough",
             ),
             None => {}
+        }
+        if archiver.retention_cut {
+            self.warn(
+                "the restore window is shorter than redoubt.archive_retention, because the archive lacked space",
+                "raise or remove redoubt.archive_size, free space on the archive's disk, or shorten the retention",
+            );
         }
         for warning in &archiver.warnings {
             self.add_degraded(

@@ -147,6 +147,9 @@ pub struct ArchiverProgress {
     pub scrubbed_bytes: u64,
     /// The error that prevents expiry or scrubbing, if any. The log is still archived in that case.
     pub maintenance_error: Option<String>,
+    /// Whether the restore window is shorter than the retention time, because this writer has deleted backups for lack
+    /// of space.
+    pub is_retention_cut: bool,
     /// When the archiver thread started its current work or last completed an object, or `None` while it is idle.
     busy_since: Option<Instant>,
 }

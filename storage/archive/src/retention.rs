@@ -1,5 +1,6 @@
 //! The retention policy: when a base backup is due, and which objects may be deleted.
 
+use std::path::Path;
 use std::time::Duration;
 
 use redoubt_protocol::ClockStamp;
@@ -14,6 +15,38 @@ const FULL_BACKUP_CHANGES_DIVISOR: u64 = 4;
 /// A full base backup is taken at least once per this many retention periods, so that deleted rows eventually leave the
 /// archive.
 const RETENTION_PERIODS_PER_FULL_BACKUP: u32 = 7;
+/// The size for which base backups and maintenance are scheduled if the archive has no limit and a large disk.
+const DEFAULT_PLANNED_BYTES: u64 = 10 << 30;
+const MIN_PLANNED_BYTES: u64 = 16 << 20;
+/// The space that expiry keeps free on the archive's disk, or an eighth of a small disk. It is more than the space
+/// below which storage nodes on the same disk slow down.
+const DISK_MARGIN_BYTES: u64 = 2 << 30;
+
+/// How large the archive may become.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SizeBudget {
+    /// The size above which the oldest part expires early.
+    pub(crate) max_bytes: u64,
+    /// The size from which the intervals of base backups and maintenance, and the budget of the head, are derived.
+    pub(crate) planned_bytes: u64,
+}
+
+impl SizeBudget {
+    /// Returns the budget of an archive that has `archive_bytes` now. `directory` is `None` for a bucket.
+    pub(crate) fn new(limits: &ArchiveLimits, directory: Option<&Path>, archive_bytes: u64) -> Self {
+        if let Some(bytes) = limits.max_size_bytes {
+            return Self { max_bytes: bytes, planned_bytes: bytes };
+        }
+        // Some file systems do not report a size.
+        let disk = directory.and_then(|path| rustix::fs::statvfs(path).ok()).filter(|disk| disk.f_blocks > 0);
+        let max_bytes = disk.map_or(u64::MAX, |disk| {
+            let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+            let margin = DISK_MARGIN_BYTES.min(bytes(disk.f_blocks) / 8);
+            archive_bytes.saturating_add(bytes(disk.f_bavail)).saturating_sub(margin)
+        });
+        Self { max_bytes, planned_bytes: max_bytes.clamp(MIN_PLANNED_BYTES, DEFAULT_PLANNED_BYTES) }
+    }
+}
 
 /// The archive settings that may change while a server runs.
 #[derive(Clone, Copy, Debug)]
@@ -22,8 +55,9 @@ pub struct ArchiveLimits {
     pub flush_interval: Duration,
     /// How far back the restore window should reach, subject to `max_size_bytes`.
     pub retention: Duration,
-    /// The size limit of the archive, which takes precedence over `retention`.
-    pub max_size_bytes: u64,
+    /// The size limit of the archive, which takes precedence over `retention`. Without one, the limit of a directory is
+    /// what its disk can hold, and a bucket has none.
+    pub max_size_bytes: Option<u64>,
     /// The number of bytes of new log after which the archive's head (a copy of the log, sorted by page for clones) is
     /// updated. 0 disables heads.
     pub page_sorted_log_lag_bytes: u64,
@@ -35,7 +69,12 @@ impl ArchiveLimits {
     /// Whether the log since the last base backup is large or old enough for a new backup. The size threshold is never
     /// below the size of the last full backup. Otherwise, with a small archive size limit, backups would copy pages
     /// faster than the pages change.
-    pub(crate) fn is_base_backup_due(&self, catalog: &ArchiveCatalog, now: ClockStamp) -> bool {
+    pub(crate) fn is_base_backup_due(
+        &self,
+        catalog: &ArchiveCatalog,
+        budget: SizeBudget,
+        now: ClockStamp,
+    ) -> bool {
         let Some(base) = catalog.names_of_kind(ObjectKind::BaseBackup).next_back() else { return true };
         let log_bytes = log_bytes_since(catalog, base);
         // An extra backup is harmless, so either measure of age may trigger one.
@@ -43,7 +82,7 @@ impl ArchiveLimits {
             .base_backup_age(base, now, self.retention)
             .max(Time(now.time_us).duration_since(base.time))
             >= self.retention / 2;
-        log_bytes >= catalog.base_backup_bytes(&base.full_base_backup()).max(self.max_size_bytes / 6)
+        log_bytes >= catalog.base_backup_bytes(&base.full_base_backup()).max(budget.planned_bytes / 6)
             || (is_old && log_bytes > 0)
     }
 
@@ -66,17 +105,24 @@ impl ArchiveLimits {
         (is_near && apart < self.retention * RETENTION_PERIODS_PER_FULL_BACKUP).then(|| base.full_backup_id())
     }
 
+    /// Whether the oldest base backup is as old as the retention time.
+    pub(crate) fn covers_retention(&self, catalog: &ArchiveCatalog, now: ClockStamp) -> bool {
+        let oldest = catalog.names_of_kind(ObjectKind::BaseBackup).next();
+        oldest.is_some_and(|base| catalog.base_backup_age(base, now, self.retention) >= self.retention)
+    }
+
     /// Returns the objects that may be deleted next: the manifest of the oldest base backup, followed by the log that
     /// only this backup needs. The size limit never deletes the last two backups. Otherwise the restore window would
     /// shrink to nothing after each backup.
     pub(crate) fn expired_objects(
         &self,
         catalog: &ArchiveCatalog,
+        max_bytes: u64,
         now: ClockStamp,
     ) -> Vec<ArchiveObjectName> {
         let bases: Vec<_> = catalog.names_of_kind(ObjectKind::BaseBackup).collect();
         let [oldest, next, newer @ ..] = bases.as_slice() else { return Vec::new() };
-        let is_too_large = catalog.total_bytes() > self.max_size_bytes && !newer.is_empty();
+        let is_too_large = catalog.total_bytes() > max_bytes && !newer.is_empty();
         if !is_too_large && catalog.base_backup_age(next, now, self.retention) < self.retention {
             return Vec::new();
         }

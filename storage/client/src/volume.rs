@@ -182,6 +182,11 @@ impl Volume {
         self.core.write_state.lock().disk_full.timeout = patience;
     }
 
+    /// Whether a storage node has recently reported that its disk is full or nearly full.
+    pub fn is_disk_low(&self) -> bool {
+        self.core.write_state.lock().disk_full.is_low_on_space()
+    }
+
     /// Like `reserve`, but returns `None` instead of waiting.
     ///
     /// # Errors

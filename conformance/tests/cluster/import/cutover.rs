@@ -44,15 +44,14 @@ fn a_cutover_reports_every_difference() {
             "Differs: the rows of the extension's public.jobs",
             "Not moved: function mine(), which is in a system schema",
             "Differs: ROLE shared",
-            "Differs: the password of ROLE app",
+            "ROLE shared is on the target already",
             "Not moved: ROLE MEMBERSHIP shared IN pg_monitor",
-            "Not moved: ROLE SETTING app work_mem",
             "Differs: SETTING app.key in the database",
             "Not moved: the privileges on parameter log_statement",
             "max_prepared_transactions",
         ],
     );
-    for unexpected in ["public same", "sesame", "unrelated", "SCRAM", "journal", "Not compared"] {
+    for unexpected in ["public same", "sesame", "unrelated", "SCRAM", "ROLE app", "journal", "Not compared"] {
         assert!(!report.contains(unexpected), "{unexpected}: {report}");
     }
 }
@@ -362,4 +361,41 @@ fn no_import_takes_over_a_role_that_is_in_use() {
     new.run(&["shared", "stranger"].map(mark).join("; "));
     servers.assert_succeeds(&["--cutover"], &[]);
     new.assert_result("SELECT rolname FROM pg_roles WHERE rolconfig::text ~ 'unfinished'", "stranger");
+}
+
+#[test]
+fn the_cutover_copies_the_changes_of_its_roles_or_fails() {
+    let roles = "SELECT rolname, rolcanlogin, rolinherit, rolcreatedb, rolpassword, rolvaliduntil,
+            (SELECT string_agg(s, ',' ORDER BY s) FROM pg_db_role_setting, unnest(setconfig) s WHERE setrole = r.oid),
+            pg_has_role(r.oid, 'finance', 'USAGE'), pg_has_role(r.oid, 'finance', 'MEMBER WITH ADMIN OPTION')
+        FROM pg_authid r WHERE rolname !~ '^(pg_|postgres|rds_|app)' ORDER BY 1";
+    for version in ["--postgres-version=15", "--postgres-version=18"] {
+        let (servers, mut old, mut new) = Servers::start_with(Postgres::start(), version);
+        old.run(
+            "CREATE ROLE finance; CREATE USER clerk CREATEDB PASSWORD 'first' IN ROLE finance; CREATE USER app;
+             CREATE USER chief; GRANT finance TO chief WITH ADMIN OPTION; CREATE USER temp IN ROLE finance;
+             CREATE USER leaver; CREATE USER gone IN ROLE finance; ALTER ROLE clerk SET work_mem = '5MB';
+             ALTER ROLE chief SET work_mem = '5MB'; ALTER ROLE temp IN DATABASE postgres SET work_mem = '5MB';
+             CREATE TABLE pay (id int PRIMARY KEY)",
+        );
+        servers.assert_succeeds(&[], &[]);
+        old.run(
+            "REVOKE finance FROM clerk; ALTER ROLE clerk NOCREATEDB PASSWORD 'second' VALID UNTIL '2040-01-01';
+             REVOKE ADMIN OPTION FOR finance FROM chief; ALTER ROLE temp NOINHERIT; DROP ROLE gone;
+             CREATE USER later IN ROLE finance; ALTER ROLE later SET work_mem = '7MB'; ALTER ROLE clerk RESET ALL;
+             ALTER ROLE chief SET work_mem = '6MB'; ALTER ROLE temp IN DATABASE postgres RESET ALL;
+             ALTER ROLE chief IN DATABASE postgres SET search_path = a, b; ALTER ROLE leaver NOLOGIN;
+             ALTER ROLE app NOLOGIN; ALTER ROLE app SET default_transaction_read_only = on",
+        );
+        servers.assert_fails(&["--cutover"], &["can no longer log in", "ROLE app", "ROLE leaver"]);
+        new.run("ALTER ROLE leaver NOLOGIN; GRANT USAGE ON LANGUAGE sql TO gone");
+        servers.assert_fails(&["--cutover", "--assume", "ROLE app"], &["cannot be copied", "ROLE gone"]);
+        new.run("DROP OWNED BY gone");
+        servers.assert_succeeds(&["--cutover"], &["Differs: ROLE app"]);
+        new.assert_result(roles, &old.run(roles));
+        new.assert_result(
+            "SELECT rolcanlogin AND rolconfig IS NULL FROM pg_roles WHERE rolname = 'app'",
+            "t",
+        );
+    }
 }

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 /// The defaults of release 0.5.0 and earlier that have since changed. Those releases send the values of all parameters
 /// without their sources, so a former default looks like a value that a role or a file has set.
-const OLD_RELEASE_DEFAULTS: &[(&str, &str)] = &[("geqo", "off")];
+const OLD_RELEASE_DEFAULTS: &[(&str, &str)] =
+    &[("geqo", "off"), ("max_slot_wal_keep_size", "10GB"), ("redoubt.archive_size", "10GB")];
 
 /// The session-specific settings that are transferred when a session moves to another instance.
 #[derive(Serialize, Deserialize)]

@@ -1,5 +1,6 @@
 //! The pages of the change log: a circular list that grows when its oldest page is still needed
-//! (`storage/page/FORMAT.md`).
+//! (`storage/page/FORMAT.md`). Pages that nothing needs any more are emptied, so that they take almost no space in
+//! storage until they are reused.
 
 use std::sync::Arc;
 
@@ -18,6 +19,10 @@ pub(super) const RELATION_KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
 /// block.
 const SPECIAL_BYTES: usize = 12;
 const NEXT_BLOCK_OFFSET: u16 = 8;
+/// The flag in the sequence number of a page that was emptied. It tells a reader that the page is gone.
+const EMPTIED_FLAG: u64 = 1 << 63;
+/// The number of pages that one mini-transaction empties.
+const PAGES_EMPTIED_PER_MTR: u64 = 32;
 /// The size of a change log item's header, which holds the item's kind and the position of the same transaction's
 /// previous item.
 const ITEM_HEADER_BYTES: usize = 15;
@@ -56,11 +61,14 @@ impl LoggedCommit {
 
 pub(super) struct PageRing {
     relation: Arc<Relation>,
-    /// Block 0 of the change log. Its next-block link points to the change log's newest page.
+    /// Block 0 of the change log. Its next-block link points to the change log's newest page. In place of a sequence
+    /// number it has the block of the first page that was not emptied, or 0 for the oldest page.
     head_page: PinnedPage,
     tail: PinnedPage,
     tail_page_number: u64,
     pub(super) oldest_page_number: u64,
+    /// The first page that was neither reused nor emptied.
+    pub(super) first_kept_page_number: u64,
 }
 
 /// An encoded item to append to the last page of the change log, which must have space for it.
@@ -82,11 +90,23 @@ impl PageRing {
             return Ok(None);
         };
         let head = space.pin(&relation, 0)?;
-        let (_, tail_block) = read_page_links(&head.read())?;
+        let (kept_block, tail_block) = read_page_links(&head.read())?;
         let tail = space.pin(&relation, tail_block)?;
         let (tail_page_number, oldest_block) = read_page_links(&tail.read())?;
-        let (oldest_page_number, _) = read_page_links(&space.pin(&relation, oldest_block)?.read())?;
-        Ok(Some(PageRing { relation, head_page: head, tail, tail_page_number, oldest_page_number }))
+        let page_number = |block| read_page_links(&space.pin(&relation, block)?.read()).map(|links| links.0);
+        let oldest_page_number = page_number(oldest_block)? & !EMPTIED_FLAG;
+        let first_kept_page_number = match BlockNo::try_from(kept_block).map_err(|_| corrupt_log_error())? {
+            0 => oldest_page_number,
+            block => page_number(block)?,
+        };
+        Ok(Some(PageRing {
+            relation,
+            head_page: head,
+            tail,
+            tail_page_number,
+            oldest_page_number,
+            first_kept_page_number,
+        }))
     }
 
     pub(super) fn create(space: &Space) -> PgResult<PageRing> {
@@ -123,7 +143,11 @@ impl PageRing {
         let next = if reuses { read_page_links(&pin.read())?.1 } else { oldest };
         // Prefetch the next page to be reused, since commits would otherwise wait for that read.
         space.read_ahead(&self.relation, [next].into_iter().filter(|_| reuses), AccessHint::Normal);
-        let mut mtr = space.pool().begin_mtr(3, 192)?;
+        let reuses_first_kept = u64::from(block) == u64_at(self.head_page.read().special(), 0);
+        let mut mtr = space.pool().begin_mtr(4, 256)?;
+        if reuses_first_kept {
+            set_first_kept_block(&mut mtr, &self.head_page, 0);
+        }
         set_next_block(&mut mtr, &self.head_page, block);
         set_next_block(&mut mtr, &self.tail, block);
         let page = mtr.latch(&pin);
@@ -137,7 +161,39 @@ impl PageRing {
         mtr.commit();
         (self.tail, self.tail_page_number) = (pin, self.tail_page_number + 1);
         self.oldest_page_number += u64::from(reuses);
+        self.first_kept_page_number = self.first_kept_page_number.max(self.oldest_page_number);
         Ok(())
+    }
+
+    /// Returns the block of the first page that was neither reused nor emptied.
+    pub(super) fn first_kept_block(&self) -> BlockNo {
+        let block = u32_at(self.head_page.read().special(), 0);
+        if block == 0 { next_block(&self.tail) } else { block }
+    }
+
+    /// Empties, in one mini-transaction, the first kept pages whose numbers are below `end`. The newest page stays.
+    pub(super) fn empty_pages_before(&mut self, space: &Space, end: u64) -> PgResult<Lsn> {
+        let first = self.first_kept_page_number;
+        let end = end.min(self.tail_page_number).min(first + PAGES_EMPTIED_PER_MTR);
+        let mut block = self.first_kept_block();
+        let mut pages = Vec::new();
+        for expected in first..end {
+            let pin = space.pin_with_hint(&self.relation, block, AccessHint::Once)?;
+            let (number, next) = read_page_links(&pin.read())?;
+            if number != expected {
+                return Err(corrupt_log_error());
+            }
+            pages.push((pin, encode_special_space(number | EMPTIED_FLAG, next)));
+            block = next;
+        }
+        let mut mtr = space.pool().begin_mtr(pages.len() + 1, 64 * (pages.len() + 1))?;
+        set_first_kept_block(&mut mtr, &self.head_page, block);
+        for (pin, special) in &pages {
+            let page = mtr.latch(pin);
+            mtr.change(page, &Op::Initialise { kind: kinds::CHANGE_LOG, special });
+        }
+        self.first_kept_page_number += pages.len() as u64;
+        Ok(mtr.commit())
     }
 
     pub(super) fn encode_fragment_item(
@@ -246,10 +302,18 @@ fn next_block(page: &PinnedPage) -> BlockNo {
 }
 
 fn set_next_block(mtr: &mut Mtr<'_>, from: &PinnedPage, to: BlockNo) {
-    let page = mtr.latch(from);
+    let page = mtr.get_or_latch(from);
     mtr.change(
         page,
         &Op::PatchBytes { target: PatchTarget::Special, offset: NEXT_BLOCK_OFFSET, bytes: &to.to_le_bytes() },
+    );
+}
+
+fn set_first_kept_block(mtr: &mut Mtr<'_>, head: &PinnedPage, block: BlockNo) {
+    let page = mtr.latch(head);
+    mtr.change(
+        page,
+        &Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &block.to_le_bytes() },
     );
 }
 

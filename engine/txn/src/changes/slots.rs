@@ -325,6 +325,7 @@ impl AcquiredSlot {
     /// # Errors
     /// Returns any error from the volume.
     pub fn remove(self) -> PgResult<()> {
+        let _freeing = redoubt_buffer::SpaceReclaimGuard::begin();
         let (space, block) = (self.txns.space(), self.lock_slot().block);
         let erased = block
             .map(|block| self.txns.inner.change_log.state.lock().state_store.erase(space, block))
@@ -387,8 +388,8 @@ impl ChangeLogState {
         self.slots.get_mut(name).ok_or_else(missing)
     }
 
-    fn is_invalidated(&self, slot: &Slot) -> bool {
-        slot.cursor.first_page < self.ring().oldest_page_number
+    pub(super) fn is_invalidated(&self, slot: &Slot) -> bool {
+        slot.cursor.first_page < self.ring().first_kept_page_number
     }
 
     fn check_not_invalidated(&self, name: &str) -> PgResult<()> {

@@ -1,6 +1,7 @@
 //! An archive session: the archiver's work from the time that it lists the object store's contents until the next
 //! failure.
 
+mod expiry;
 mod scrub;
 
 use std::collections::BTreeSet;
@@ -15,7 +16,6 @@ use super::{ArchiveRequest, HEARTBEAT_INTERVAL, POLL_INTERVAL, PendingRequest, S
 use crate::ArchivedConfigFiles;
 use crate::base_backup::{Manifest, PAGES_PER_BACKUP_PART, RunningBackup};
 use crate::error::{ArchiveError, Result};
-use crate::holds;
 use crate::merge;
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::origin::head::{self, PageSortedLogUpdater};
@@ -23,7 +23,7 @@ use crate::owner::Heartbeat;
 use crate::ownership::OwnedFolder;
 use crate::parallel::parallel_map;
 use crate::point_in_time::{PgLsn, PointInTime, Time};
-use crate::retention::{ArchiveLimits, orphaned_image_objects};
+use crate::retention::ArchiveLimits;
 pub(super) use scrub::ScrubState;
 
 /// The longest time between two maintenance runs, which delete expired objects and start base backups. Maintenance also
@@ -134,6 +134,7 @@ impl<'a> ArchiveSession<'a> {
     /// Performs all work that is due. Returns how long to wait before the next call.
     pub(super) fn poll(&mut self, requests: &mut Vec<PendingRequest>) -> Result<Duration> {
         let (limits, begun) = (self.worker.host.limits(), Instant::now());
+        let planned_bytes = self.size_budget(&limits).planned_bytes;
         self.worker.renew_throttle_lease();
         self.current_stamp()?;
         if self.master_key_id != self.folder.store.current_key()? {
@@ -149,7 +150,7 @@ impl<'a> ArchiveSession<'a> {
         if self.last_maintenance_time_and_bytes.0.elapsed() >= maintenance_interval(&limits)
             || self.folder.catalog.total_bytes()
                 >= self.last_maintenance_time_and_bytes.1
-                    + limits.max_size_bytes / u64::from(MAINTENANCE_RUNS_PER_SIZE_LIMIT)
+                    + planned_bytes / u64::from(MAINTENANCE_RUNS_PER_SIZE_LIMIT)
         {
             self.run_maintenance(&limits)?;
         }
@@ -166,6 +167,7 @@ impl<'a> ArchiveSession<'a> {
             let are_writers_waiting = self.worker.volume.throttle_status().cause.is_some();
             self.page_sorted_log_updater.start_update_if_due(
                 &limits,
+                planned_bytes,
                 &self.folder.catalog,
                 are_writers_waiting,
             );
@@ -498,7 +500,7 @@ impl<'a> ArchiveSession<'a> {
         let (bytes, from) =
             (self.folder.catalog.base_backup_bytes(&name), self.restore_window_start.unwrap_or_default());
         tracing::info!(target: "event::backup", bytes, incremental = name.parent_backup.is_some(), restorable_from = %from, "a base backup is done");
-        if self.folder.catalog.total_bytes() > limits.max_size_bytes {
+        if limits.max_size_bytes.is_some_and(|limit| self.folder.catalog.total_bytes() > limit) {
             tracing::warn!(
                 bytes = self.folder.catalog.total_bytes(),
                 "redoubt.archive_size is too small for this volume, and is exceeded"
@@ -521,7 +523,11 @@ impl<'a> ArchiveSession<'a> {
             .delete_expired_objects(limits)
             .and_then(|()| self.folder.save_listing(self.new_object_name(ObjectKind::SavedListing)));
         self.last_maintenance_time_and_bytes = (Instant::now(), self.folder.catalog.total_bytes());
-        if limits.is_base_backup_due(&self.folder.catalog, self.last_safe_clock_stamp()) {
+        if limits.is_base_backup_due(
+            &self.folder.catalog,
+            self.size_budget(limits),
+            self.last_safe_clock_stamp(),
+        ) {
             self.begin_base_backup(limits)?;
         }
         let error = match expired.and(checked).and(self.worker.scrub.borrow().outcome()) {
@@ -534,33 +540,6 @@ impl<'a> ArchiveSession<'a> {
         }
         status.maintenance_error = error;
         Ok(())
-    }
-
-    fn delete_expired_objects(&mut self, limits: &ArchiveLimits) -> Result<()> {
-        loop {
-            let mut others: Vec<_> = self.backup.iter().map(|copying| copying.name).collect();
-            if !orphaned_image_objects(&self.folder.catalog, &others).is_empty() {
-                others.extend(holds::delete_expired_holds(&self.folder.store)?);
-            }
-            let unused = orphaned_image_objects(&self.folder.catalog, &others);
-            self.folder.delete(&[unused, self.folder.garbage_objects.clone()].concat())?;
-            self.folder.garbage_objects.clear();
-            let expired = limits.expired_objects(&self.folder.catalog, self.last_safe_clock_stamp());
-            if expired.is_empty() {
-                return Ok(());
-            }
-            if !self.catalog_includes_orphans {
-                self.folder
-                    .catalog
-                    .merge_from(self.folder.store.list_objects_of_kinds(&[ObjectKind::PageImages])?);
-                self.catalog_includes_orphans = true;
-            }
-            self.folder.delete(&expired)?;
-            self.restore_window_start = self
-                .restore_window_start
-                .and(self.folder.catalog.restore_windows().pop())
-                .map(|window| window.earliest);
-        }
     }
 
     /// Returns a new, unique name for an archive object. Both LSNs in the name are the LSN at which the archived log

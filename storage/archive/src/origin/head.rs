@@ -138,6 +138,7 @@ impl PageSortedLogUpdater {
     pub(crate) fn start_update_if_due(
         &mut self,
         limits: &ArchiveLimits,
+        planned_archive_bytes: u64,
         catalog: &ArchiveCatalog,
         are_writers_waiting: bool,
     ) {
@@ -168,7 +169,7 @@ impl PageSortedLogUpdater {
             commit_time_fn: self.commit_time,
             // Only the stored sizes show how far behind an earlier writer left the head.
             min_log_bytes: if is_due { 1 } else { lag_bytes / LOG_COMPRESSION_RATIO },
-            max_total_bytes: limits.max_size_bytes / PAGE_SORTED_LOG_BUDGET_DIVISOR,
+            max_total_bytes: planned_archive_bytes / PAGE_SORTED_LOG_BUDGET_DIVISOR,
             is_size_check_due: has_other_bases && self.base_backups.is_some(),
         };
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
