@@ -39,4 +39,4 @@ select path from jobs where path >= '{b69}' order by path limit 4;
 drop view before_m;
 drop table jobs, parted;
 drop type stage;
-select count(*) from pg_seclabel;
+select count(*) from pg_seclabel where classoid = 'pg_enum'::regclass;

@@ -5,7 +5,7 @@ SELECT format('SELECT %L, count(*), md5(string_agg(r, %L ORDER BY r)) FROM (SELE
               CASE WHEN relname = 'pg_depend' THEN 'objid < 16384' WHEN relname ~ '^sql' THEN 'true'
                    ELSE min(attname::text) FILTER (WHERE attnum = 1) || '::oid < 16384' END)
 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0
-WHERE relkind = 'r' AND c.oid < 16384 AND relname NOT IN ('pg_statistic', 'pg_shdepend')
+WHERE relkind = 'r' AND c.oid < 16384 AND relname NOT IN ('pg_statistic', 'pg_shdepend', 'pg_seclabel')
   AND attname NOT IN ('relpages', 'reltuples', 'relallvisible', 'relallfrozen', 'relfrozenxid', 'datfrozenxid')
 GROUP BY c.oid, relname ORDER BY relname \gexec
 SELECT relname, relacl, pg_get_viewdef(oid), pg_get_indexdef(oid) FROM pg_class WHERE relnamespace = 2200 ORDER BY 1;

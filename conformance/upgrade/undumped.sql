@@ -9,3 +9,7 @@ CREATE DATABASE moved TEMPLATE template0 LOCALE 'en_US.UTF-8' COLLATION_VERSION 
 
 \c moved
 CREATE COLLATION newer (locale = 'en_US.UTF-8', version = 'glibc-2.28');
+
+-- These stems are not those of PostgreSQL.
+CREATE TABLE article (words tsvector);
+INSERT INTO article VALUES (to_tsvector('french', 'thaïlandaise') || to_tsvector('english', 'added'));

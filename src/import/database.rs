@@ -5,6 +5,7 @@ use super::connection::Connection;
 use crate::error::{Context, Result};
 use redoubt_commands::remote::quote_remote_name;
 use redoubt_functions::quote_literal;
+use redoubt_functions::text_search::TextSearchVersion;
 use redoubt_version::Behavior;
 
 /// A database's locale, with the locale names that the target uses.
@@ -35,12 +36,25 @@ pub(super) fn target_database_name(options: &Options) -> &str {
 
 pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Connection) -> Result<()> {
     super::collation::adopt_source_collation_version(source, target)?;
+    adopt_source_text_search_version(source, target)?;
     let sql = format!(
         "CREATE DATABASE {} TEMPLATE template0 {}",
         quote_remote_name(target_database_name(options)),
         Locale::read(source)?.closest_supported_by(target).options_for_create_database()
     );
     target.run(&sql).context("could not create the database")
+}
+
+/// Makes the databases that this target session creates stem words as the source does, whose stored `tsvector` values
+/// would otherwise not be found.
+fn adopt_source_text_search_version(source: &mut Connection, target: &mut Connection) -> Result<()> {
+    let recorded =
+        source.query_column("SELECT label FROM pg_seclabel WHERE provider = 'text search version'")?;
+    let version = recorded.first().and_then(|name| TextSearchVersion::from_name(name));
+    target.run(&format!(
+        "SELECT set_config(name, '{}', false) FROM pg_settings WHERE name = 'redoubt.text_search_version'",
+        version.unwrap_or(TextSearchVersion::of_postgres(source.major_version())).name()
+    ))
 }
 
 impl Locale {

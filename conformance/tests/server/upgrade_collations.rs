@@ -157,3 +157,32 @@ fn a_dump_has_the_memberships_and_sort_orders_of_format_7() {
     let refused = server.try_psql("ALTER TABLE log SET (fillfactor = 70)");
     assert!(refused.is_err_and(|error| error.contains("unrecognized parameter")));
 }
+
+#[test]
+fn a_database_with_data_keeps_its_stemmers() {
+    let server = Server::start(&unpack_old_directory("format-7-undumped"));
+    let check = |database: &str, expected: &str| {
+        let stems = "SELECT to_tsvector('french', 'thaïlandaise'), to_tsvector('english', 'added')";
+        assert_eq!(psql_output(&server, database, stems), expected, "{database}");
+    };
+    let old = "'thaïland':1|'ad':1";
+    let of_15 = "'thaïlandais':1|'ad':1";
+    server.psql("CREATE DATABASE filled");
+    assert_eq!(psql_output(&server, "filled", "CREATE TABLE t ()"), "");
+    check("moved", old);
+    check("filled", of_15);
+
+    let mut upgrade = std::process::Command::new(redoubt_conformance::redoubt_binary());
+    upgrade.args(["upgrade-postgres", "--to=18", "-D"]).arg(&server.dir);
+    assert!(upgrade.status().expect("it starts").success());
+    server.psql("CREATE DATABASE copied TEMPLATE moved");
+    server.psql("CREATE DATABASE fresh");
+    let mut psql = server.psql_command();
+    psql.env("PGOPTIONS", "-c redoubt.text_search_version=redoubt-0.6");
+    assert!(psql.args(["-qc", "CREATE DATABASE named"]).status().expect("psql runs").success());
+    for database in ["moved", "copied", "named"] {
+        check(database, old);
+    }
+    check("filled", of_15);
+    check("fresh", "'thaïlandais':1|'add':1");
+}

@@ -68,6 +68,7 @@ pub enum LookupKind {
     TsDictByName,
     TsDictionary,
     TsMapping,
+    TextSearchVersion,
     Publications,
     RoleByOid,
     RoleByName,

@@ -249,6 +249,7 @@ impl KeyCollector {
             3600 => {
                 let row = PgTsDict::from_datums(row)?;
                 self.add_oid(LookupKind::TsDictionary, row.oid);
+                self.add_oid(LookupKind::TextSearchVersion, crate::text_search_version::SIMPLE_TEMPLATE);
                 self.add_oid_and_name(
                     LookupKind::TsDictByOid,
                     row.oid,

@@ -43,6 +43,7 @@ mod sql_bodies;
 mod store;
 mod system;
 mod system_views;
+mod text_search_version;
 mod trigger;
 pub mod type_names;
 mod upgrade;
@@ -67,6 +68,7 @@ pub use sort_orders::{depends_on_sort_order, set_collation_version};
 pub use storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1};
 pub use store::{CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};
+pub use text_search_version::{set_text_search_version, upgrade_text_search_version};
 pub use trigger::{TriggerEvent, TriggerTiming};
 pub use version::postgres_version;
 pub use view::{

@@ -91,6 +91,7 @@ impl MajorUpgrade {
         self.built_in_changes.renumber_columns(store, false)?;
         let blockers = built_in::apply_diffs(store, &self.catalog_diffs, false)?;
         built_in::refill_feature_tables(store)?;
+        crate::upgrade_text_search_version(store, true)?;
         if self.introduces_behavior(Behavior::NamedNotNull) {
             Ddl::new(store, &[PG_CATALOG]).create_missing_not_null_constraints()?;
         }

@@ -203,7 +203,7 @@ fn versioned_name(name: &str, version: CollatorVersion) -> Arc<str> {
 }
 
 /// Runs `work` on the catalogs of another database.
-fn in_database<T>(
+pub(crate) fn in_database<T>(
     store: &PageStore<'_>,
     database: Oid,
     work: impl FnOnce(&PageStore<'_>) -> PgResult<T>,

@@ -364,7 +364,7 @@ impl<'a> CatalogView<'a> {
     }
 
     /// Looks up the object for `key`, calling `load` on a cache miss.
-    fn cached_object<T: Any + Send + Sync>(
+    pub(crate) fn cached_object<T: Any + Send + Sync>(
         &self,
         key: KeyRef<'_>,
         load: impl FnOnce(&dyn Store) -> PgResult<Option<T>>,

@@ -4,6 +4,7 @@ use crate::Extension;
 use crate::calls::{build_array, scalar};
 use crate::definition::ExtensionDefinition;
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::text_search::TextSearchVersion;
 use redoubt_functions::{Datum, Env, RegKind, types};
 use rustc_hash::FxHashMap;
 use std::sync::LazyLock;
@@ -16,15 +17,24 @@ pub(crate) const EXTENSION: Extension = Extension {
     define_objects,
 };
 
-/// The replacement for each character. Each line of the file has a replacement, followed by the characters that
-/// PostgreSQL 15's `unaccent` maps to it.
-static REPLACEMENTS: LazyLock<FxHashMap<char, &str>> = LazyLock::new(|| {
-    let lines = include_str!("unaccent/replacements.tsv").lines().filter_map(|line| line.split_once('\t'));
+type Replacements = FxHashMap<char, &'static str>;
+
+/// Each line has a replacement, followed by the characters that PostgreSQL 15's `unaccent` maps to it.
+const RULES_OF_15: &str = include_str!("unaccent/replacements.tsv");
+/// The rules that PostgreSQL 18 adds or changes.
+const CHANGES_IN_18: &str = include_str!("unaccent/replacements_18.tsv");
+
+static REPLACEMENTS_OF_15: LazyLock<Replacements> = LazyLock::new(|| parse_rules(&[RULES_OF_15]));
+static REPLACEMENTS_OF_18: LazyLock<Replacements> =
+    LazyLock::new(|| parse_rules(&[RULES_OF_15, CHANGES_IN_18]));
+
+fn parse_rules(files: &[&'static str]) -> Replacements {
+    let lines = files.iter().flat_map(|file| file.lines()).filter_map(|line| line.split_once('\t'));
     lines.flat_map(|(plain, accented)| accented.chars().map(move |c| (c, plain))).collect()
-});
+}
 
 fn define_objects(x: &mut ExtensionDefinition) {
-    x.function("unaccent(text) text", scalar!(|text: &str| unaccent(text))).stable();
+    x.function("unaccent(text) text", scalar!(ctx, |text: &str| unaccent(ctx.env, text))).stable();
     x.function(
         "unaccent(regdictionary, text) text",
         scalar!(ctx, |dictionary: &Datum, text: &str| unaccent_with_dictionary(ctx.env, dictionary, text)),
@@ -32,22 +42,25 @@ fn define_objects(x: &mut ExtensionDefinition) {
     .stable();
     x.function(
         "unaccent_lexize(internal, internal, internal, internal) internal",
-        scalar!(|token: &str| Some(unaccent(token))
-            .filter(|plain| plain != token)
-            .map(|plain| build_array(types::TEXT, [plain]))),
+        scalar!(ctx, |token: &str| unaccent(ctx.env, token)
+            .map(|plain| (plain != token).then(|| build_array(types::TEXT, [plain])))),
     );
     x.dictionaries.push(("unaccent", "rules = 'unaccent'"));
 }
 
-fn unaccent(text: &str) -> String {
+fn unaccent(env: &dyn Env, text: &str) -> PgResult<String> {
+    let replacements = match env.text_search_version()? {
+        TextSearchVersion::Redoubt06 | TextSearchVersion::Postgres15 => &REPLACEMENTS_OF_15,
+        TextSearchVersion::Postgres18 => &REPLACEMENTS_OF_18,
+    };
     let mut plain = String::with_capacity(text.len());
     for c in text.chars() {
-        match REPLACEMENTS.get(&c) {
+        match replacements.get(&c) {
             Some(replacement) => plain.push_str(replacement),
             None => plain.push(c),
         }
     }
-    plain
+    Ok(plain)
 }
 
 fn unaccent_with_dictionary(env: &dyn Env, dictionary: &Datum, text: &str) -> PgResult<String> {
@@ -55,5 +68,5 @@ fn unaccent_with_dictionary(env: &dyn Env, dictionary: &Datum, text: &str) -> Pg
     if name.rsplit('.').next() != Some("unaccent") {
         return Err(PgError::unsupported(format!("unaccent with dictionary {name}")));
     }
-    Ok(unaccent(text))
+    unaccent(env, text)
 }

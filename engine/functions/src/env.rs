@@ -175,6 +175,14 @@ pub trait Env {
         Collation::resolve_without_catalog(oid, self.settings().collation)
     }
 
+    /// Returns the version of the database's stemmers and of its `unaccent`.
+    ///
+    /// # Errors
+    /// Fails if the catalog cannot be read, and with `XX000` if no catalog is available.
+    fn text_search_version(&self) -> PgResult<crate::text_search::TextSearchVersion> {
+        Err(PgError::internal("text search was used outside of a session"))
+    }
+
     /// Whether `source` values can be used as `target` values without conversion.
     ///
     /// # Errors

@@ -19,6 +19,7 @@ mod thesaurus;
 pub(crate) mod to_tsquery;
 pub(crate) mod tsquery;
 pub(crate) mod tsvector;
+mod version;
 
 pub use dictionary::TsDictionary;
 pub use files::set_dictionary_directory;
@@ -26,3 +27,4 @@ pub use options::TsOption;
 pub use parser::TOKEN_TYPES;
 pub use rewrite::rewrite_by_rules;
 pub use text::{DEFAULT_PARSER_OID, TsMapping, texts_to_tsvector};
+pub use version::TextSearchVersion;

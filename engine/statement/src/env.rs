@@ -116,6 +116,10 @@ impl Env for StatementEnv<'_> {
         }
     }
 
+    fn text_search_version(&self) -> PgResult<redoubt_functions::text_search::TextSearchVersion> {
+        self.catalog.text_search_version()
+    }
+
     fn is_binary_coercible(&self, source: Oid, target: Oid) -> PgResult<bool> {
         self.catalog.is_binary_coercible(source, target)
     }

@@ -41,11 +41,13 @@ pub enum Migration {
     /// Makes the catalogs survive a dump. In volume formats up to 7, a dump lost sort orders and the options of
     /// memberships, and a partitioned table could have storage parameters.
     DumpableCatalogs = 8,
+    /// Records each database's text search version. Volume formats up to 7 had only one.
+    TextSearchVersions = 9,
 }
 
 impl Migration {
     /// All migrations, in the order in which they run.
-    pub const ALL: [Migration; 7] = [
+    pub const ALL: [Migration; 8] = [
         Self::AnalyzeStoredDefinitions,
         Self::JsonbPartitions,
         Self::JsonbHashes,
@@ -53,6 +55,7 @@ impl Migration {
         Self::ViewColumnOrigins,
         Self::ToastIndexes,
         Self::DumpableCatalogs,
+        Self::TextSearchVersions,
     ];
 
     /// Whether any database may still need this migration.
@@ -97,7 +100,8 @@ impl Migration {
                 Self::JsonbPartitions
                 | Self::ViewColumnOrigins
                 | Self::ToastIndexes
-                | Self::DumpableCatalogs => false,
+                | Self::DumpableCatalogs
+                | Self::TextSearchVersions => false,
             };
             if is_changed {
                 return Ok(true);

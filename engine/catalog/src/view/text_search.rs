@@ -6,7 +6,7 @@ use crate::index_oids as index;
 use crate::rows::{PgNamespace, PgProc, PgTsConfig, PgTsConfigMap, PgTsDict, PgTsTemplate};
 use crate::store::{Store, probe_one, probe_rows_without_ids};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::text_search::{TsDictionary, TsMapping, TsOption};
+use redoubt_functions::text_search::{TextSearchVersion, TsDictionary, TsMapping, TsOption};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
@@ -78,6 +78,7 @@ fn build_dictionary(
     TsDictionary::new(
         &lexize.prosrc,
         &TsOption::parse_list(row.dictinitoption.as_deref().unwrap_or(""))?,
+        crate::text_search_version::stored_version(store)?.unwrap_or(TextSearchVersion::Redoubt06),
         other,
     )
 }

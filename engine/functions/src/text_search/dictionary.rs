@@ -1,6 +1,7 @@
 //! Text search dictionaries, which convert a token to lexemes. A dictionary is built from its options and the symbol of
 //! its template's `lexize` function, and is kept in the catalog cache.
 
+use super::TextSearchVersion;
 use super::files;
 use super::ispell::Ispell;
 use super::options::TsOption;
@@ -76,7 +77,12 @@ impl TsDictionary {
     ///
     /// # Errors
     /// `22023` for invalid options, `F0000` for missing or malformed files.
-    pub fn new(lexize: &str, options: &[TsOption], other: &dyn Fn(&str) -> PgResult<Self>) -> PgResult<Self> {
+    pub fn new(
+        lexize: &str,
+        options: &[TsOption],
+        version: TextSearchVersion,
+        other: &dyn Fn(&str) -> PgResult<Self>,
+    ) -> PgResult<Self> {
         let (template, stop_list) = match lexize {
             "dsimple_lexize" => {
                 let [accept, stop_list] =
@@ -124,7 +130,7 @@ impl TsDictionary {
             "dsnowball_lexize" => {
                 let [language, stop_list] = option_values(options, "Snowball", ["Language", "StopWords"])?;
                 let language = required_option(language, "Language")?;
-                (DictionaryTemplate::Snowball(Stemmer::for_language(language)?), stop_list)
+                (DictionaryTemplate::Snowball(Stemmer::for_language(language, version)?), stop_list)
             }
             _ => {
                 let missing =

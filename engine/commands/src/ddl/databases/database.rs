@@ -12,8 +12,10 @@ use redoubt_catalog::rows::PgDatabase;
 use redoubt_catalog::{copy_database, drop_database_storage, set_collation_version};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_functions::text_search::TextSearchVersion;
 use redoubt_sql::tree::{DefElem, Ident, RoleSpec};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 use std::sync::Arc;
@@ -95,6 +97,10 @@ pub fn create_database(
     })?;
     ddl.set_database_tablespace(oid, place)?;
     redoubt_buffer::run_blocking(|| copy_database(scope.store(), template.oid, oid))?;
+    let text_search = TextSearchVersion::from_name(tx.settings.borrow().text(Parameter::TextSearchVersion));
+    if let Some(chosen) = text_search.filter(|_| is_empty) {
+        redoubt_catalog::set_text_search_version(scope.store(), oid, chosen)?;
+    }
     version.map_or(Ok(()), |version| set_collation_version(scope.store(), oid, version))
 }
 

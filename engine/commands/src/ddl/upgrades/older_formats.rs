@@ -35,6 +35,10 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
             Ddl::new(scope.store(), &scope.search_path).upgrade_old_toast_tables().map(|()| true)
         }
         Migration::DumpableCatalogs => make_catalogs_dumpable(tx).map(|()| true),
+        Migration::TextSearchVersions => {
+            redoubt_catalog::upgrade_text_search_version(StatementScope::current(tx)?.store(), false)
+                .map(|()| true)
+        }
         Migration::JsonbHashes | Migration::OidvectorKeys => Ok(true),
     }
 }
