@@ -1,4 +1,4 @@
-//! The writer's thread that reclaims space: it frees dropped relations, discards free extents, empties the change log's
+//! The writer's thread that reclaims space: it frees dropped relations, discards free extents, frees the change log's
 //! old pages, and truncates the commit status and commit timestamps.
 
 use redoubt_access::Engine;

@@ -5,6 +5,7 @@ mod full_disk_recovery;
 #[path = "../cluster/network.rs"]
 mod network;
 mod pairs;
+mod retention;
 mod single_faults;
 mod steps;
 

@@ -199,7 +199,7 @@ impl<'p> Mtr<'p> {
 
     /// Latches a page and discards its content. The page's record, including any later changes in this MTR, does not
     /// depend on an earlier page version.
-    pub(crate) fn discard(&mut self, pin: &PinnedPage) -> LatchHandle {
+    pub fn discard(&mut self, pin: &PinnedPage) -> LatchHandle {
         let page = self.latch(pin);
         self.change(page, &Op::Discard);
         self.changes[self.change_count - 1].prev_page_lsn = Lsn::ZERO;

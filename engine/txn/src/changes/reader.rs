@@ -137,7 +137,7 @@ impl ChangeReader {
         }
         let pin = space.pin_with_hint(&self.relation, position.block, AccessHint::Once)?;
         let page = pin.read();
-        if read_page_links(&page)?.0 == position.page {
+        if !ring::is_free_page(&page) && read_page_links(&page)?.0 == position.page {
             read(&page)
         } else {
             Err(slots::slot_invalidated_error(&self.slot.name))

@@ -13,8 +13,8 @@ use crate::TxnManager;
 use crate::commit_record::log_current_timestamp_record;
 
 /// Fewer unneeded pages than this are left for reuse as they are, so that a slot that keeps up causes no extra writes.
-const MIN_PAGES_TO_EMPTY: u64 = 256;
-/// The number of pages that are read ahead and emptied between two waits for durability.
+const MIN_PAGES_TO_FREE: u64 = 256;
+/// The number of pages that are read ahead and freed between two waits for durability.
 const PAGES_PER_ROUND: u32 = 512;
 /// A slot that retains less than this is not what fills a disk.
 const MIN_BYTES_TO_INVALIDATE: u64 = 16 << 20;
@@ -65,11 +65,11 @@ impl TxnManager {
             if state.ring.is_none() {
                 return Ok(false);
             }
-            let unneeded = state.first_needed_page().saturating_sub(state.ring().first_kept_page_number);
-            if unneeded < MIN_PAGES_TO_EMPTY && state.first_page_over_limit(max_pages).is_none() {
+            let unneeded = state.first_needed_page().saturating_sub(state.ring().oldest_page_number);
+            if unneeded < MIN_PAGES_TO_FREE && state.first_page_over_limit(max_pages).is_none() {
                 return Ok(false);
             }
-            state.ring().first_kept_block()
+            state.ring().oldest_block()
         };
         // Commits wait for the lock, so read without it. Pages that follow each other are usually adjacent blocks.
         let relation = log.space.existing_relation(RELATION_KEY)?;
@@ -78,20 +78,20 @@ impl TxnManager {
         for block in blocks {
             log.space.pin_with_hint(&relation, block, AccessHint::Once)?;
         }
-        log.space.pool().wait_durable(log.empty_pages(max_pages)?)?;
+        log.space.pool().wait_durable(log.free_pages(max_pages)?)?;
         Ok(true)
     }
 }
 
 impl ChangeLog {
-    /// Empties one round's pages. A slot is invalidated only when no unneeded page is left.
-    fn empty_pages(&self, max_pages: Option<u64>) -> PgResult<Lsn> {
+    /// Frees one round's pages. A slot is invalidated only when no unneeded page is left.
+    fn free_pages(&self, max_pages: Option<u64>) -> PgResult<Lsn> {
         let mut written = Lsn::ZERO;
-        let mut emptied = 0;
-        while emptied < u64::from(PAGES_PER_ROUND) {
+        let mut freed = 0;
+        while freed < u64::from(PAGES_PER_ROUND) {
             let _deferred = self.space.pool().throttle_and_begin_exemption()?;
             let mut state = self.state.lock();
-            let first = state.ring().first_kept_page_number;
+            let first = state.ring().oldest_page_number;
             let end = match (state.first_needed_page(), state.first_page_over_limit(max_pages)) {
                 (needed, _) if needed > first => needed,
                 (_, Some(page)) => page + 1,
@@ -102,9 +102,9 @@ impl ChangeLog {
                 log_current_timestamp_record(&self.space)?;
             }
             written =
-                state.ring.as_mut().expect("it has just been read").empty_pages_before(&self.space, end)?;
+                state.ring.as_mut().expect("it has just been read").free_pages_before(&self.space, end)?;
             state.log_lost_slots(&lost, "its changes would fill the disk");
-            emptied += state.ring().first_kept_page_number - first;
+            freed += state.ring().oldest_page_number - first;
         }
         Ok(written)
     }
@@ -115,8 +115,8 @@ impl ChangeLogState {
     pub(super) fn first_needed_page(&self) -> u64 {
         let of_slots = self.slots.values().map(|slot| slot.cursor.first_page);
         let needed = of_slots.chain(self.first_page_by_running_xid.values().copied());
-        let first_kept = self.ring().first_kept_page_number;
-        needed.filter(|page| *page >= first_kept).fold(self.ring().end_position().page, u64::min)
+        let oldest = self.ring().oldest_page_number;
+        needed.filter(|page| *page >= oldest).fold(self.ring().end_position().page, u64::min)
     }
 
     /// Returns the first needed page, if `max_pages` or more follow it.

@@ -1,6 +1,6 @@
 //! The pages of the change log: a circular list that grows when its oldest page is still needed
-//! (`storage/page/FORMAT.md`). Pages that nothing needs any more are emptied, so that they take almost no space in
-//! storage until they are reused.
+//! (`storage/page/FORMAT.md`). Pages that nothing needs any more leave the ring and are discarded, and a list of free
+//! blocks keeps them for its later growth.
 
 use std::sync::Arc;
 
@@ -19,10 +19,8 @@ pub(super) const RELATION_KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
 /// block.
 const SPECIAL_BYTES: usize = 12;
 const NEXT_BLOCK_OFFSET: u16 = 8;
-/// The flag in the sequence number of a page that was emptied. It tells a reader that the page is gone.
-const EMPTIED_FLAG: u64 = 1 << 63;
-/// The number of pages that one mini-transaction empties.
-const PAGES_EMPTIED_PER_MTR: u64 = 32;
+/// The number of pages that one mini-transaction removes from the ring.
+const PAGES_FREED_PER_MTR: u64 = 48;
 /// The size of a change log item's header, which holds the item's kind and the position of the same transaction's
 /// previous item.
 const ITEM_HEADER_BYTES: usize = 15;
@@ -62,13 +60,18 @@ impl LoggedCommit {
 pub(super) struct PageRing {
     relation: Arc<Relation>,
     /// Block 0 of the change log. Its next-block link points to the change log's newest page. In place of a sequence
-    /// number it has the block of the first page that was not emptied, or 0 for the oldest page.
+    /// number it has the block of the first [`FreeListPage`], or 0.
     head_page: PinnedPage,
     tail: PinnedPage,
     tail_page_number: u64,
     pub(super) oldest_page_number: u64,
-    /// The first page that was neither reused nor emptied.
-    pub(super) first_kept_page_number: u64,
+}
+
+/// A free block that lists other free blocks.
+struct FreeListPage {
+    /// The next such page, or 0.
+    next: BlockNo,
+    blocks: Vec<BlockNo>,
 }
 
 /// An encoded item to append to the last page of the change log, which must have space for it.
@@ -90,23 +93,11 @@ impl PageRing {
             return Ok(None);
         };
         let head = space.pin(&relation, 0)?;
-        let (kept_block, tail_block) = read_page_links(&head.read())?;
+        let (_, tail_block) = read_page_links(&head.read())?;
         let tail = space.pin(&relation, tail_block)?;
         let (tail_page_number, oldest_block) = read_page_links(&tail.read())?;
-        let page_number = |block| read_page_links(&space.pin(&relation, block)?.read()).map(|links| links.0);
-        let oldest_page_number = page_number(oldest_block)? & !EMPTIED_FLAG;
-        let first_kept_page_number = match BlockNo::try_from(kept_block).map_err(|_| corrupt_log_error())? {
-            0 => oldest_page_number,
-            block => page_number(block)?,
-        };
-        Ok(Some(PageRing {
-            relation,
-            head_page: head,
-            tail,
-            tail_page_number,
-            oldest_page_number,
-            first_kept_page_number,
-        }))
+        let (oldest_page_number, _) = read_page_links(&space.pin(&relation, oldest_block)?.read())?;
+        Ok(Some(PageRing { relation, head_page: head, tail, tail_page_number, oldest_page_number }))
     }
 
     pub(super) fn create(space: &Space) -> PgResult<PageRing> {
@@ -133,24 +124,40 @@ impl PageRing {
     }
 
     /// Starts a new page at the end of the change log. It reuses the oldest page if `reuse_oldest` allows, and
-    /// otherwise adds a block to the ring.
+    /// otherwise adds a free or a new block to the ring.
     pub(super) fn start_new_page(&mut self, space: &Space, reuse_oldest: bool) -> PgResult<()> {
-        let (oldest, reuses) = (next_block(&self.tail), reuse_oldest && self.page_count() > 1);
-        let (block, pin) = match reuses {
-            true => (oldest, space.pin(&self.relation, oldest)?),
-            false => space.extend(&self.relation, kinds::CHANGE_LOG, &[])?,
+        let (oldest, reuses) = (self.oldest_block(), reuse_oldest && self.page_count() > 1);
+        let list_block = self.free_list_block();
+        let mut list = None;
+        let (block, pin) = if reuses {
+            (oldest, space.pin(&self.relation, oldest)?)
+        } else if list_block == 0 {
+            space.extend(&self.relation, kinds::CHANGE_LOG, &[])?
+        } else {
+            let list_pin = space.pin(&self.relation, list_block)?;
+            let mut rest = FreeListPage::read(&list_pin.read())?;
+            let block = rest.blocks.pop().unwrap_or(list_block);
+            space.read_ahead(&self.relation, rest.blocks.iter().copied().chain([block]), AccessHint::Normal);
+            list = Some((list_pin, rest));
+            (block, space.pin(&self.relation, block)?)
         };
         let next = if reuses { read_page_links(&pin.read())?.1 } else { oldest };
         // Prefetch the next page to be reused, since commits would otherwise wait for that read.
         space.read_ahead(&self.relation, [next].into_iter().filter(|_| reuses), AccessHint::Normal);
-        let reuses_first_kept = u64::from(block) == u64_at(self.head_page.read().special(), 0);
-        let mut mtr = space.pool().begin_mtr(4, 256)?;
-        if reuses_first_kept {
-            set_first_kept_block(&mut mtr, &self.head_page, 0);
-        }
+        let mut mtr = space.pool().begin_mtr(4, 768)?;
         set_next_block(&mut mtr, &self.head_page, block);
         set_next_block(&mut mtr, &self.tail, block);
-        let page = mtr.latch(&pin);
+        let page = match &list {
+            None => mtr.latch(&pin),
+            Some((_, rest)) if block == list_block => {
+                set_free_list_block(&mut mtr, &self.head_page, rest.next);
+                mtr.latch(&pin)
+            }
+            Some((list_pin, rest)) => {
+                rest.write(&mut mtr, list_pin);
+                mtr.discard(&pin)
+            }
+        };
         mtr.change(
             page,
             &Op::Initialise {
@@ -161,21 +168,22 @@ impl PageRing {
         mtr.commit();
         (self.tail, self.tail_page_number) = (pin, self.tail_page_number + 1);
         self.oldest_page_number += u64::from(reuses);
-        self.first_kept_page_number = self.first_kept_page_number.max(self.oldest_page_number);
         Ok(())
     }
 
-    /// Returns the block of the first page that was neither reused nor emptied.
-    pub(super) fn first_kept_block(&self) -> BlockNo {
-        let block = u32_at(self.head_page.read().special(), 0);
-        if block == 0 { next_block(&self.tail) } else { block }
+    pub(super) fn oldest_block(&self) -> BlockNo {
+        next_block(&self.tail)
     }
 
-    /// Empties, in one mini-transaction, the first kept pages whose numbers are below `end`. The newest page stays.
-    pub(super) fn empty_pages_before(&mut self, space: &Space, end: u64) -> PgResult<Lsn> {
-        let first = self.first_kept_page_number;
-        let end = end.min(self.tail_page_number).min(first + PAGES_EMPTIED_PER_MTR);
-        let mut block = self.first_kept_block();
+    fn free_list_block(&self) -> BlockNo {
+        u32_at(self.head_page.read().special(), 0)
+    }
+
+    /// Frees, in one mini-transaction, some of the oldest pages whose numbers are below `end`. The newest page stays.
+    pub(super) fn free_pages_before(&mut self, space: &Space, end: u64) -> PgResult<Lsn> {
+        let first = self.oldest_page_number;
+        let end = end.min(self.tail_page_number).min(first + PAGES_FREED_PER_MTR);
+        let mut block = self.oldest_block();
         let mut pages = Vec::new();
         for expected in first..end {
             let pin = space.pin_with_hint(&self.relation, block, AccessHint::Once)?;
@@ -183,16 +191,20 @@ impl PageRing {
             if number != expected {
                 return Err(corrupt_log_error());
             }
-            pages.push((pin, encode_special_space(number | EMPTIED_FLAG, next)));
+            pages.push((block, pin));
             block = next;
         }
-        let mut mtr = space.pool().begin_mtr(pages.len() + 1, 64 * (pages.len() + 1))?;
-        set_first_kept_block(&mut mtr, &self.head_page, block);
-        for (pin, special) in &pages {
-            let page = mtr.latch(pin);
-            mtr.change(page, &Op::Initialise { kind: kinds::CHANGE_LOG, special });
+        let Some(((list_block, list_pin), others)) = pages.split_last() else { return Ok(Lsn::ZERO) };
+        let blocks = others.iter().rev().map(|(block, _)| *block).collect();
+        let list = FreeListPage { next: self.free_list_block(), blocks };
+        let mut mtr = space.pool().begin_mtr(pages.len() + 2, 1024)?;
+        set_free_list_block(&mut mtr, &self.head_page, *list_block);
+        set_next_block(&mut mtr, &self.tail, block);
+        list.write(&mut mtr, list_pin);
+        for (_, pin) in others {
+            mtr.discard(pin);
         }
-        self.first_kept_page_number += pages.len() as u64;
+        self.oldest_page_number = end;
         Ok(mtr.commit())
     }
 
@@ -232,6 +244,25 @@ impl PageRing {
             [&kind[..], &page.to_le_bytes(), &block.to_le_bytes(), &slot.to_le_bytes(), commit, changes]
                 .concat();
         PendingLogItem { ring: self, bytes }
+    }
+}
+
+impl FreeListPage {
+    fn read(page: &Page) -> PgResult<FreeListPage> {
+        let special = page.special();
+        if page.kind() != kinds::CHANGE_LOG || special.len() < SPECIAL_BYTES || u64_at(special, 0) != 0 {
+            return Err(corrupt_log_error());
+        }
+        let blocks =
+            (0..(special.len() - SPECIAL_BYTES) / 4).map(|at| u32_at(special, SPECIAL_BYTES + 4 * at));
+        Ok(FreeListPage { next: u32_at(special, NEXT_BLOCK_OFFSET.into()), blocks: blocks.collect() })
+    }
+
+    fn write(&self, mtr: &mut Mtr<'_>, pin: &PinnedPage) {
+        let mut special = encode_special_space(0, self.next);
+        special.extend(self.blocks.iter().flat_map(|block| block.to_le_bytes()));
+        let page = mtr.latch(pin);
+        mtr.change(page, &Op::Initialise { kind: kinds::CHANGE_LOG, special: &special });
     }
 }
 
@@ -293,6 +324,11 @@ pub(super) fn read_page_links(page: &Page) -> PgResult<(u64, BlockNo)> {
     Ok((u64_at(special, 0), u32_at(special, NEXT_BLOCK_OFFSET.into())))
 }
 
+/// Whether a block of the change log is free: either discarded, or a [`FreeListPage`].
+pub(super) fn is_free_page(page: &Page) -> bool {
+    page.is_blank() || FreeListPage::read(page).is_ok()
+}
+
 pub(super) fn corrupt_log_error() -> PgError {
     PgError::data_corrupted("the change log of logical replication is damaged")
 }
@@ -302,15 +338,15 @@ fn next_block(page: &PinnedPage) -> BlockNo {
 }
 
 fn set_next_block(mtr: &mut Mtr<'_>, from: &PinnedPage, to: BlockNo) {
-    let page = mtr.get_or_latch(from);
+    let page = mtr.latch(from);
     mtr.change(
         page,
         &Op::PatchBytes { target: PatchTarget::Special, offset: NEXT_BLOCK_OFFSET, bytes: &to.to_le_bytes() },
     );
 }
 
-fn set_first_kept_block(mtr: &mut Mtr<'_>, head: &PinnedPage, block: BlockNo) {
-    let page = mtr.latch(head);
+fn set_free_list_block(mtr: &mut Mtr<'_>, head: &PinnedPage, block: BlockNo) {
+    let page = mtr.get_or_latch(head);
     mtr.change(
         page,
         &Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &block.to_le_bytes() },

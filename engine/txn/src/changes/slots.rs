@@ -389,7 +389,7 @@ impl ChangeLogState {
     }
 
     pub(super) fn is_invalidated(&self, slot: &Slot) -> bool {
-        slot.cursor.first_page < self.ring().first_kept_page_number
+        slot.cursor.first_page < self.ring().oldest_page_number
     }
 
     fn check_not_invalidated(&self, name: &str) -> PgResult<()> {
