@@ -3,6 +3,7 @@
 
 mod ageing;
 mod changes;
+mod dumps;
 mod hints;
 mod interleavings;
 mod migrations;
@@ -47,6 +48,7 @@ pub const ALL_GENERATORS: &[Generator] = &[
     Generator { name: "views", default_cases: 750, run: run_view_queries },
     partitions::GENERATOR,
     types::GENERATOR,
+    dumps::GENERATOR,
     changes::GENERATOR,
     interleavings::GENERATOR,
     rechecks::GENERATOR,
@@ -79,6 +81,7 @@ impl Generator {
             .and_then(|()| old_tables::write_to_existing_tables(servers, seed, &mut tally))
             .and_then(|()| (self.run)(servers, seed, cases, &mut tally))
             .and_then(|()| ReplicaChecker::new(servers, seed)?.compare_tables(&mut tally))
+            .and_then(|()| dumps::check_dump(servers, "after the last case", &mut tally))
         {
             Ok(()) => servers.check_and_record_corruption(&mut tally, "after the last case", &[]),
             Err(error) => tally.record("the seed ends here", Comparison::Different(error)),
@@ -99,6 +102,8 @@ pub struct Servers<'a> {
     /// Whether `redoubt_port` is the port of a [`crate::SwitchoverProxy`]. If so, generators omit work that would
     /// prevent a session from being moved to the new writer.
     pub has_switchovers: bool,
+    /// Whether each schema that a generator builds is dumped and restored into a new cluster, which takes seconds.
+    pub checks_dumps: bool,
     /// The suite that provides PostgreSQL's programs.
     pub suite: &'a Suite,
     /// A function that runs `redoubt ctl check` with the given options.

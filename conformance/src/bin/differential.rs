@@ -251,6 +251,7 @@ impl AuxiliaryServers {
             postgres_port,
             replicas: self.standby.as_ref().map(|(_, ports)| *ports),
             has_switchovers: self.switchover_proxy.is_some(),
+            checks_dumps: true,
             suite,
             check_integrity,
         })?;

@@ -68,6 +68,9 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         let are_alike =
             verdict == Comparison::Same && steps.iter().all(|step| step.alternative_sql.is_none());
         tally.record(&script, verdict);
+        if are_alike {
+            super::dumps::check_dump(servers, &script, tally)?;
+        }
         if number % 4 == 3
             && are_alike
             && probes::list_tables(&mut ageing.sessions.postgres)?

@@ -42,6 +42,9 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
             replicas.run_round(&TABLE_NAMES, tally)?;
         }
         if number % QUERIES_PER_SCHEMA == 0 {
+            if number > 0 {
+                super::dumps::check_dump(servers, &schema, tally)?;
+            }
             let strategy = *dice.pick(&["RANGE", "RANGE", "LIST", "HASH"]);
             key = *dice.pick(&["@a", "@a", "@a", "abs(@a)", "coalesce(@a, 0)"]);
             let is_pair = strategy != "LIST" && dice.chance(25);

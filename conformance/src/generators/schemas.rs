@@ -267,6 +267,7 @@ impl DdlRunner<'_> {
             }
         }
         self.run_and_compare(DEPARSED_DEFINITIONS_SQL)?;
+        super::dumps::check_dump(servers, &self.script, self.tally)?;
         let (ours, theirs) = (
             dump_test_schemas(servers, servers.redoubt_port)?,
             dump_test_schemas(servers, servers.postgres_port)?,

@@ -61,6 +61,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         replicas.run_round(&TABLE_NAMES, tally)?;
         ageing.unsubscribe(tally)?;
         servers.check_and_record_corruption(tally, &tables, &TABLE_NAMES);
+        super::dumps::check_dump(servers, &tables, tally)?;
         tally.schema_change_history.clear();
         both.execute("DROP TABLE a, b, c")?;
     }

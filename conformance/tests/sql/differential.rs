@@ -46,6 +46,11 @@ fn changes() {
 }
 
 #[test]
+fn dumps() {
+    check_generator("dumps");
+}
+
+#[test]
 fn interleavings() {
     check_generator("interleavings");
 }
@@ -237,6 +242,7 @@ impl ServerPair {
             postgres_port: postgres.port,
             replicas,
             has_switchovers,
+            checks_dumps: name == "schemas" && divisor == 1 || directory.is_some(),
             suite,
             check_integrity,
         };
