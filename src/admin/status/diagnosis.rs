@@ -1,6 +1,7 @@
 //! Interprets a cluster's status: an overall verdict, and a list of problems with their remedies.
 
 mod access_rules;
+mod archive;
 
 use super::{Status, TopologyKind};
 use crate::admin::nodes::RegisteredMember;
@@ -17,7 +18,7 @@ use crate::datadir::shared_config::SharedConfig;
 use crate::datadir::supervisor_socket::{self, SupervisorInfo};
 use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::{Error, ErrorClass, Result};
-use crate::instance::reports::{ArchiverStatus, WriterStatus};
+use crate::instance::reports::WriterStatus;
 use crate::program::shell_quote;
 use redoubt_commands::unknown_settings;
 use redoubt_session::cluster::{ReplayHold, Role};
@@ -515,36 +516,6 @@ impl DiagnosisBuilder {
             self.add_degraded(
                 format!("instance-{id} does not answer"),
                 format!("{advice}: {}", format_command(&format!("{words} {id}"), &self.dir)),
-            );
-        }
-    }
-
-    fn check_archive(&mut self, archiver: &ArchiverStatus, timeout_s: u64) {
-        let lag_s = archiver.lag_ms / 1000;
-        match &archiver.error {
-            Some(error) => self.add_degraded(
-                format!("archiving fails: {error}"),
-                "make that location writable, or correct redoubt.archive_location and restart",
-            ),
-            None if lag_s > MAX_ARCHIVE_LAG_S + timeout_s => self.add_degraded(
-                format!("the archive is {lag_s} s behind"),
-                "check that its store answers, and is fast enough",
-            ),
-            None => {}
-        }
-        if archiver.retention_cut {
-            self.warn(
-                "the restore window is shorter than redoubt.archive_retention, because the archive lacked space",
-                "raise or remove redoubt.archive_size, free space on the archive's disk, or shorten the retention",
-            );
-        }
-        for warning in &archiver.warnings {
-            self.add_degraded(
-                warning,
-                format!(
-                    "fix that, then test the archive with: {}",
-                    format_command("ctl backup drill", &self.dir)
-                ),
             );
         }
     }
