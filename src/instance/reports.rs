@@ -172,6 +172,9 @@ pub(crate) struct NodeProcess {
     pub(crate) bytes_served: u64,
     pub(crate) images_written: u64,
     pub(crate) chunks_in_use: u64,
+    /// The log chunks that do not count against `redoubt.log_size`, because they could not be freed in time.
+    #[serde(default)]
+    pub(crate) chunks_set_aside: u64,
     pub(crate) chunks_recycled: u64,
     pub(crate) images_scrubbed: u64,
     pub(crate) damage_found: u64,
@@ -338,6 +341,7 @@ impl NodeStatus {
             bytes_served: counters.bytes_served,
             images_written: counters.images_written,
             chunks_in_use: counters.chunks_in_use,
+            chunks_set_aside: counters.chunks_set_aside,
             chunks_recycled: counters.chunks_recycled,
             images_scrubbed: counters.images_scrubbed,
             damage_found: counters.damage_found_count,

@@ -1,9 +1,10 @@
 //! Tests tail segments: only three nodes store page images, unless the directory was created without tail segments.
 
 use crate::{WAIT_TIMEOUT, node_counters};
-use redoubt_conformance::members::{cluster_status, kill_with_sigkill, protection_groups};
-use redoubt_conformance::{Server, scratch_dir, unused_port};
+use redoubt_conformance::members::{MemberProcess, cluster_status, kill_with_sigkill, protection_groups};
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use std::path::Path;
+use std::process::Command;
 use std::time::Instant;
 
 /// Inserts about 5 MB of incompressible data.
@@ -37,15 +38,45 @@ fn run_load_until(server: &Server, counter: &str, condition: impl Fn(&[u64]) -> 
     }
 }
 
-#[test]
-fn tail_segments_stand_in_for_unavailable_full_segments() {
-    let dir = scratch_dir("tails").join("data");
-    let server = start(&dir, &[]);
-    assert_eq!(nodes_with_full_segments(&dir), [[1, 3, 5]]);
+fn wait_for_counters(server: &Server, counter: &str, condition: impl Fn(&[u64]) -> bool) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while !condition(&node_counters(server, counter)) {
+        assert!(Instant::now() < deadline, "{counter}: {:#}", cluster_status(&server.dir));
+    }
+}
+
+/// Starts a cluster, and writes until its tail segments have trimmed their logs.
+fn start_with_trimmed_tails(dir: &Path) -> Server {
+    let server = start(dir, &["-credoubt.shards=1"]);
+    assert_eq!(nodes_with_full_segments(dir), [[1, 3, 5]]);
     server.psql("CREATE TABLE t (v text)");
     run_load_until(&server, "chunks_recycled", |nodes| nodes.iter().all(|chunks| *chunks > 0));
+    server
+}
+
+#[test]
+fn an_absent_full_segment_costs_records_and_no_pages() {
+    let dir = scratch_dir("absent-full-segment").join("data");
+    let server = start_with_trimmed_tails(&dir);
+    let received_pages = |server: &Server| node_counters(server, "peer_images").iter().sum::<u64>();
+    kill_with_sigkill(&dir, "node-5");
+    let received_before = received_pages(&server);
+    // Each log holds eight chunks.
+    run_load_until(&server, "chunks_in_use", |nodes| nodes.iter().filter(|chunks| **chunks > 9).count() == 3);
+    assert_eq!(received_pages(&server), received_before);
+    let status = Command::new(redoubt_binary()).args(["status", "-D"]).arg(&dir).output().expect("it runs");
+    let warnings = String::from_utf8_lossy(&status.stdout);
+    assert!(warnings.contains("node 2 holds more log than usual"), "{warnings}");
+    let _node = MemberProcess::start(&dir, &["--node", "5"]);
+    wait_for_counters(&server, "chunks_set_aside", |nodes| nodes == [0; 6]);
+}
+
+#[test]
+fn tail_segments_keep_the_records_of_unavailable_full_segments() {
+    let dir = scratch_dir("tails").join("data");
+    let server = start_with_trimmed_tails(&dir);
     ["node-1", "node-3"].iter().for_each(|node| kill_with_sigkill(&dir, node));
-    run_load_until(&server, "peer_images", |nodes| nodes.iter().filter(|pages| **pages > 0).count() >= 3);
+    run_load_until(&server, "chunks_in_use", |nodes| nodes.iter().filter(|chunks| **chunks > 4).count() >= 3);
     let digest = "SELECT count(*), sum(hashtext(v)) FROM t";
     let expected = server.psql(digest);
     // Everything written since then now exists only in the tail segments.

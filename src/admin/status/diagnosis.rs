@@ -421,6 +421,12 @@ impl DiagnosisBuilder {
                 );
                 continue;
             };
+            if process.chunks_set_aside > 0 {
+                self.warn(
+                    format!("node {id} holds more log than usual, and may exceed redoubt.log_size"),
+                    "the log shrinks once absent nodes are back or replaced, and have caught up; watch the node's disk space",
+                );
+            }
             if process.segments.iter().any(|segment| segment.joined && !segment.clean) {
                 self.add_degraded(
                     format!("node {id} has segments that are not repaired yet"),

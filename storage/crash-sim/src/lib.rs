@@ -81,6 +81,12 @@ impl CrashSimStorage {
         self.disk().capacity_bytes = capacity_bytes;
     }
 
+    /// Makes the disk full for logs once it has this many log files. Page files can still grow, as they can into a real
+    /// disk's reserve.
+    pub fn set_max_log_files(&self, count: Option<usize>) {
+        self.disk().max_log_files = count;
+    }
+
     /// Pauses flushes and control file writes: they start, but do not complete until they are resumed.
     pub fn pause_flushes(&self) {
         self.disk().are_flushes_paused = true;
@@ -399,6 +405,7 @@ struct Disk {
     /// A logical clock that orders writes and flushes.
     logical_time: u64,
     capacity_bytes: Option<u64>,
+    max_log_files: Option<usize>,
     faults: BTreeSet<(String, Fault)>,
     bad_sectors: Vec<(String, u64)>,
     are_flushes_paused: bool,
@@ -455,6 +462,10 @@ impl Disk {
 
     fn create_file(&mut self, name: &str, len_bytes: u64) -> io::Result<u64> {
         self.check_capacity(len_bytes)?;
+        let log_files = || self.names.keys().filter(|name| name.starts_with("log/")).count();
+        if name.starts_with("log/") && self.max_log_files.is_some_and(|max| log_files() >= max) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         self.next_file_id += 1;
         self.files.insert(self.next_file_id, SimulatedFile::new(name, len_bytes));
         self.names.insert(name.to_owned(), DirectoryEntry::File(self.next_file_id));

@@ -2,11 +2,13 @@
 //! copy-on-write file system, and for the log records needed to free space on a full disk.
 
 use std::fs::File;
+use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{StatVfs, fstatvfs, statvfs};
+use rustix::process::{Resource, getrlimit};
 
 /// The amount of disk space that logs and page files normally leave free. On a small file system, a sixteenth of its
 /// size is left free instead.
@@ -38,6 +40,13 @@ impl DiskReserve {
     pub fn free_bytes(&self) -> Option<u64> {
         let space = statvfs(&self.0).ok().filter(|space| space.f_blocks > 0)?;
         Some(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
+    /// Whether the process may keep one more file open without nearing its limit on open files. Files that are opened
+    /// under this condition take at most half of the limit, because a new descriptor gets the lowest unused number.
+    pub fn has_spare_file_descriptors(&self) -> bool {
+        let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        File::open(&self.0).is_ok_and(|probe| u64::from(probe.as_raw_fd().unsigned_abs()) < limit / 2)
     }
 
     /// Allows files to grow into the reserved disk space for the given time.

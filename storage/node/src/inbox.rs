@@ -130,10 +130,12 @@ pub struct ShardCounters {
     /// The number of deltas (log records stored with a page instead of a new image) written, counted once per page
     /// store.
     pub deltas_written: u64,
-    /// The number of pages removed because their segment left its protection group.
+    /// The number of pages removed because their segment left its protection group or became log-only.
     pub pages_removed: u64,
     /// The number of log chunks in use, including the one being written.
     pub chunks_in_use: u64,
+    /// The number of log chunks that do not count against the log's size, because they could not be freed in time.
+    pub chunks_set_aside: u64,
     /// The number of log chunks freed for reuse.
     pub chunks_recycled: u64,
     /// The number of damaged log blocks and page images that were found.
@@ -175,6 +177,7 @@ impl std::iter::Sum for ShardCounters {
             deltas_written: a.deltas_written + b.deltas_written,
             pages_removed: a.pages_removed + b.pages_removed,
             chunks_in_use: a.chunks_in_use + b.chunks_in_use,
+            chunks_set_aside: a.chunks_set_aside + b.chunks_set_aside,
             chunks_recycled: a.chunks_recycled + b.chunks_recycled,
             damage_found_count: a.damage_found_count + b.damage_found_count,
             damage_repaired: a.damage_repaired + b.damage_repaired,

@@ -9,6 +9,7 @@ pub(crate) mod changed;
 pub mod compression;
 pub mod entry;
 pub mod error;
+mod growth;
 mod layout;
 pub mod lookup;
 pub mod open;

@@ -13,6 +13,7 @@ pub mod injected_bugs;
 mod migration;
 pub mod ranges;
 mod sample;
+pub(crate) mod saved_transfer;
 pub mod staging;
 pub mod store;
 mod superblock;

@@ -33,9 +33,12 @@ mod recovery;
 mod repair;
 mod repair_source;
 mod salvage;
+mod saved_transfers;
 mod scrub;
 mod segment_lookup;
+mod segment_restore;
 mod serving;
+mod set_aside;
 mod states;
 mod store_commits;
 mod tail_trim;
@@ -68,7 +71,7 @@ pub use salvage::{SalvageError, SalvagedShard, SalvagedVolume};
 /// Options for a shard. The parameters that are fixed at creation are stored in its `ShardIdentity`.
 #[derive(Clone, Copy, Debug)]
 pub struct ShardOptions {
-    /// The maximum size of the shard's log.
+    /// The size of the shard's log. The log exceeds it only while its oldest records are still needed.
     pub log_bytes: u64,
     /// The size of a log chunk; fixed when the shard is created.
     pub chunk_bytes: usize,
@@ -173,6 +176,7 @@ pub struct Shard<S: Storage> {
     held_log_reported_at: held_log::HeldLogReportTime,
     reclaim_state: reclaim::ReclaimState,
     repairs: repair::RepairState,
+    set_aside: set_aside::SetAsideState,
     catch_up: RefCell<CatchUp>,
     transfer_buffers: catch_up::TransferBuffers,
     /// Wakes the shard's background loop when a log chunk has filled up, the VDL or read floor has advanced, space is

@@ -7,6 +7,7 @@
 mod donor;
 mod gossip;
 pub(crate) mod receiver;
+mod saved;
 mod sources;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ pub use donor::TransferId;
 use gossip::Gossip;
 pub use gossip::select_peer;
 pub use receiver::PageTransferProgress;
+pub use saved::SavedTransfer;
 
 /// The interval between gossip rounds. Every other catch-up interval is a multiple of it, so the code that runs the
 /// state machine needs no finer clock.
@@ -86,9 +88,9 @@ pub enum CatchUpEvent {
     PagesSent(TransferId),
     /// [`CatchUpAction::ServePages`] has finished, whether or not anything was sent.
     ServePagesFinished(TransferId),
-    /// The log is full, and records are waiting for space. An outgoing page transfer may be what keeps old log space
-    /// from being freed, so such transfers are ended.
-    OutOfSpace,
+    /// The shard needs the space that the pins of its outgoing transfers keep it from freeing. The transfers continue as
+    /// of a later read point.
+    SpaceNeeded,
 }
 
 /// An action that the [`CatchUp`] state machine asks its caller to perform.
@@ -207,7 +209,12 @@ impl CatchUp {
             }
             CatchUpEvent::PagesSent(id) => self.donor.on_sent(id),
             CatchUpEvent::ServePagesFinished(id) => self.donor.on_serving_ended(id, &mut actions),
-            CatchUpEvent::OutOfSpace => self.donor.expire_transfers(u64::MAX, &mut actions),
+            CatchUpEvent::SpaceNeeded => {
+                for pg in self.donor.groups() {
+                    local.visit_group(pg, &mut SegmentCore::stop_sending_old_pages);
+                }
+                self.donor.release_pins(&mut actions);
+            }
         }
         actions
     }
@@ -228,7 +235,7 @@ impl CatchUp {
     /// Whether a page transfer to a peer is in progress, so that old page versions of some protection group must be
     /// retained.
     pub fn has_pinned_lsns(&self) -> bool {
-        !self.donor.has_no_transfers()
+        self.donor.has_pins()
     }
 
     fn on_group_changed(&mut self, now_ms: u64, pg: PgId) {
@@ -321,7 +328,7 @@ impl CatchUp {
             local.visit_group(*pg, &mut |core| {
                 let (is_behind, is_flushing) = (core.scl() < best_scl, core.unflushed_write_count() > 0);
                 // Records that are being flushed may close the gap.
-                if is_behind && !is_flushing {
+                if is_behind && !is_flushing && !core.is_transfer_closing_gap() {
                     actions.extend(core.gap_request(best).map(CatchUpAction::RequestFromLocalPeer));
                 }
                 is_uneven |= is_behind || is_flushing || core.is_receiving_pages();

@@ -82,6 +82,10 @@ pub enum InjectedBug {
     EarlyReadSeesTruncatedRecords,
     /// A segment commits a page transfer from several peers as soon as one peer's page range is complete.
     TransferCommittedAfterOneRange,
+    /// A resumed page transfer ends at the position of its new donor, although the pages that it has saved are older.
+    ResumedTransferEndsTooLate,
+    /// A node's log stops growing at its size, although its oldest records are still needed.
+    HeldChunksNotSetAside,
     /// Vacuum removes row versions that an evicted reader may still need, before the writer has logged the barrier
     /// record that stops that reader.
     VacuumBeforeBarrier,

@@ -54,7 +54,7 @@ pub use batch::{BatchBuilder, BatchError, BatchSummary, LsnRun, MAX_BATCH_BYTES,
 pub use bytes::SharedBytes;
 pub use catch_up::{
     CATCH_UP_TICK_MS, CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, MessageRoute,
-    PageTransferProgress, TransferId, select_peer,
+    PageTransferProgress, SavedTransfer, TransferId, select_peer,
 };
 pub use codec::DecodeError;
 pub use comparison::{
@@ -95,7 +95,8 @@ pub use rejection::{
 pub use replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 pub use roster::{EvictionCause, ReaderRegistry, RetentionHorizons};
 pub use segment::{
-    CompactSegmentOutput, LogPositions, RecordRequester, SegmentCore, SegmentOutput, SegmentStartLsns,
+    CompactSegmentOutput, LogPositions, ReceivedPages, RecordRequester, SegmentCore, SegmentOutput,
+    SegmentStartLsns, TransferStart,
 };
 pub use segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
 pub use served_page::{DecompressFn, PageParts, decode_served_page};

@@ -31,11 +31,13 @@ pub(crate) struct UntrackedRecordTruncationError;
 struct RecordExtent {
     summary: Arc<BatchSummary>,
     /// The LSN of the last record in this range that is not truncated. It is lower than the last LSN in `summary` if a
-    /// recovery has truncated the rest.
+    /// recovery has truncated the rest, and higher if later extents were merged into this one.
     last_lsn: Lsn,
     persist_token: PersistToken,
     epoch: VolumeEpoch,
     is_persisted: bool,
+    /// Whether the records are known to be durable in the volume. `summary` then describes only the first of them.
+    is_below_vdl: bool,
 }
 
 /// A batch of durable records at or below the segment's SCL. Its LSNs are kept because a recovery may still need them.
@@ -92,6 +94,38 @@ impl RecordChainTracker {
     pub(crate) fn gap_end_lsn(&self) -> Option<Lsn> {
         let first = self.waiting_extents.front()?;
         (first.summary.prev_pg_lsn() > self.scl).then(|| first.summary.prev_pg_lsn())
+    }
+
+    /// Returns the LSN up to which the segment has all records above `from`, and the last LSN of the gap that follows,
+    /// if it has records above that gap.
+    pub(crate) fn first_gap_above(&self, from: Lsn) -> (Lsn, Option<Lsn>) {
+        let mut end = from.max(self.scl);
+        for extent in &self.waiting_extents {
+            if extent.summary.prev_pg_lsn() > end {
+                return (end, Some(extent.summary.prev_pg_lsn()));
+            }
+            end = end.max(extent.last_lsn);
+        }
+        (end, None)
+    }
+
+    /// Merges the adjacent extents that wait above a gap and are at or below the persisted VDL, so that a segment can
+    /// hold any number of records while a page transfer closes the gap. The caller must have applied every history that
+    /// could truncate them.
+    #[cold]
+    pub(crate) fn merge_extents_below_vdl(&mut self) {
+        let mut merged: VecDeque<RecordExtent> = VecDeque::new();
+        for mut extent in self.waiting_extents.drain(..) {
+            extent.is_below_vdl |= extent.is_persisted && extent.last_lsn <= self.tracked_above_lsn;
+            let is_continued = |before: &&mut RecordExtent| {
+                before.is_below_vdl && extent.is_below_vdl && before.last_lsn == extent.summary.prev_pg_lsn()
+            };
+            match merged.back_mut().filter(is_continued) {
+                Some(before) => before.last_lsn = extent.last_lsn,
+                None => merged.push_back(extent),
+            }
+        }
+        self.waiting_extents = merged;
     }
 
     #[inline]
@@ -173,6 +207,7 @@ impl RecordChainTracker {
             persist_token,
             epoch,
             is_persisted: false,
+            is_below_vdl: false,
         };
         if summary.first_lsn() > self.highest_lsn {
             self.highest_lsn = extent.last_lsn;
@@ -230,7 +265,12 @@ impl RecordChainTracker {
             }
             let Some(extent) = self.waiting_extents.pop_front() else { break };
             self.scl = extent.last_lsn;
-            self.chain_batches.push_back(ChainBatch { summary: extent.summary, last_lsn: extent.last_lsn });
+            if extent.is_below_vdl {
+                self.chain_base_lsn = self.scl;
+                self.chain_batches.clear();
+            } else {
+                self.chain_batches.push_back(ChainBatch { summary: extent.summary, last_lsn: self.scl });
+            }
         }
         self.trim_chain_batches();
         self.scl > before
@@ -270,11 +310,14 @@ impl RecordChainTracker {
     }
 
     /// Advances SCL to `tail`, after page images have replaced all records up to that LSN. `vdl` is a VDL at which
-    /// `tail` is the group's last record. Waiting extents (runs of records above a gap) that start below `tail` are
-    /// dropped, and their records are sent again if needed.
+    /// `tail` is the group's last record. SCL advances further if the segment has the next records. An extent that starts
+    /// below `tail` and ends above the VDL is dropped, and its records are sent again.
     pub(crate) fn advance_scl_after_page_transfer(&mut self, tail: Lsn, vdl: Lsn) {
         self.tracked_above_lsn = self.tracked_above_lsn.max(vdl);
         if tail > self.scl {
+            let is_usable =
+                |extent: &&RecordExtent| extent.is_below_vdl && extent.summary.prev_pg_lsn() < tail;
+            let tail = self.waiting_extents.iter().filter(is_usable).map(|e| e.last_lsn).fold(tail, Lsn::max);
             self.scl = tail;
             self.chain_base_lsn = tail;
             self.chain_batches.clear();
@@ -303,7 +346,12 @@ impl RecordChainTracker {
         self.tracked_above_lsn = history.clamp_to_untruncated(self.tracked_above_lsn);
         self.truncate_chain(history);
         for extent in &mut self.waiting_extents {
-            let last = last_untruncated_record(&extent.summary, extent.last_lsn, history);
+            let last = if extent.is_below_vdl {
+                // The records before a live one are live too.
+                Some(extent.last_lsn).filter(|last| !history.is_truncated(*last))
+            } else {
+                last_untruncated_record(&extent.summary, extent.last_lsn, history)
+            };
             extent.last_lsn = last.unwrap_or(Lsn::ZERO);
         }
         self.waiting_extents.retain(|e| e.last_lsn > Lsn::ZERO);

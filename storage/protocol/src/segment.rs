@@ -85,6 +85,8 @@ pub struct SegmentCore {
     writer_connection: Option<SenderId>,
     /// The incoming page transfer, if any.
     transfer_receiver: TransferReceiver,
+    /// The lowest read point as of which pages are sent to peers. Stored pages may have passed any lower one.
+    min_transfer_read_point: Lsn,
     tail_state: tail::TailState,
     health: LogHealth,
     is_undamaged: bool,
@@ -122,6 +124,7 @@ impl SegmentCore {
             gc_lsn: point.gc_lsn.min(point.complete_lsn),
             writer_connection: None,
             transfer_receiver: TransferReceiver::default(),
+            min_transfer_read_point: Lsn::ZERO,
             tail_state: tail::TailState::default(),
             health: LogHealth::Running,
             is_undamaged: true,
@@ -230,9 +233,7 @@ impl SegmentCore {
         match append.batch {
             None => self.persist_positions_only(from),
             // A log that fills up with waiting records has no space left for the records that they wait for.
-            Some(batch)
-                if self.is_above_gap_closed_by_transfer(&batch) || self.leaves_disallowed_gap(&batch) =>
-            {
+            Some(batch) if self.leaves_disallowed_gap(&batch) => {
                 self.reject(from, RequestId::new(0), RejectReason::TooManyGaps);
             }
             Some(batch) => self.accept_batch(from, batch),
@@ -428,6 +429,11 @@ impl SegmentCore {
     /// relies on them.
     pub fn drop_records_above_gap(&mut self) -> bool {
         self.rejects_records_after_gap = true;
+        self.forget_records_above_gap()
+    }
+
+    /// Like `drop_records_above_gap`, but keeps accepting such records.
+    pub fn forget_records_above_gap(&mut self) -> bool {
         let had_any = self.record_links.drop_records_above_gap();
         self.assert_lsn_order();
         had_any
@@ -473,6 +479,9 @@ mod outputs;
 mod persistence;
 mod promises;
 mod responses;
-pub use outputs::{CompactSegmentOutput, LogPositions, RecordRequester, SegmentOutput, SegmentStartLsns};
+pub use outputs::{
+    CompactSegmentOutput, LogPositions, ReceivedPages, RecordRequester, SegmentOutput, SegmentStartLsns,
+    TransferStart,
+};
 mod reads;
 mod tail;

@@ -83,7 +83,7 @@ pub struct FaultPlan {
     strength: BTreeMap<Fault, u64>,
     /// Whether the logs are small enough to wrap around, so that nodes coalesce and recycle log chunks throughout the
     /// run. Only such runs get full disks from `from_seed`. Their faults are limited to `SMALL_LOG_FAULTS` or
-    /// `SHARED_LOG_FAULTS`, so no segment stays down while its peers' logs wrap. Scripts such as `away-for-a-round`
+    /// `SHARED_LOG_FAULTS`, so no segment stays down while its peers' logs wrap. `with_long_outages` and some scripts
     /// test that case, in which the segment catches up from page images (`storage/protocol/CATCH_UP.md`).
     pub has_small_logs: bool,
     /// Whether all nodes share one small log, as in an embedded cluster. Their host may then be killed while the log
@@ -100,6 +100,8 @@ pub struct FaultPlan {
     pub has_page_discards: bool,
     /// Whether most pages are rarely changed.
     pub has_cold_pages: bool,
+    /// Whether segments fall behind by more than their peers' logs hold, and catch up over slow links.
+    pub has_long_outages: bool,
     /// Whether background jobs on pages are delayed like flushes, as if another thread ran them.
     pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight.
@@ -163,6 +165,7 @@ impl FaultPlan {
             has_spare_hosts: false,
             has_page_discards: false,
             has_cold_pages: false,
+            has_long_outages: false,
             offloads_page_work: false,
             pipelines_write_batches: false,
             slowdown_factor: 1,
@@ -187,6 +190,20 @@ impl FaultPlan {
         }
     }
 
+    /// Returns a fault plan that combines small logs with every kind of fault.
+    pub fn with_long_outages(seed: u64, without: &[Fault]) -> FaultPlan {
+        let mut rng = Rng::new(seed, 1);
+        let drawn = Fault::ALL.iter().map(|fault| (*fault, (rng.next_below(6) as u64).saturating_sub(2)));
+        let strength = drawn.filter(|(fault, how)| *how > 0 && !without.contains(fault)).collect();
+        FaultPlan {
+            strength,
+            has_small_logs: true,
+            has_long_outages: true,
+            nodes_share_one_log: false,
+            ..Self::from_seed(seed, without)
+        }
+    }
+
     /// Returns a fault plan without random faults, for a scripted scenario. With half of the seeds, the nodes have
     /// small logs.
     pub fn scripted(seed: u64) -> FaultPlan {
@@ -200,6 +217,7 @@ impl FaultPlan {
             has_spare_hosts: false,
             has_page_discards: false,
             has_cold_pages: false,
+            has_long_outages: false,
             offloads_page_work: false,
             pipelines_write_batches: false,
             slowdown_factor: 1,

@@ -34,6 +34,8 @@ pub struct Network {
     delay_permille: u64,
     latency_us: u64,
     slowdown_factor: u64,
+    /// How long a link takes for each message of pages, in addition to the time for its bytes.
+    pub page_message_us: u64,
     /// For each direction of a slow link, the time until which it is busy with queued transfers of records or pages.
     busy_until_us: BTreeMap<(Endpoint, Endpoint), u64>,
     block_rules: Vec<BlockRule>,
@@ -60,6 +62,7 @@ impl Network {
             delay_permille: [0, 5, 20, 60][plan.strength(Fault::Delay) as usize],
             latency_us,
             slowdown_factor: plan.slowdown_factor,
+            page_message_us: if plan.has_long_outages { [0, 5_000, 30_000][(seed % 3) as usize] } else { 0 },
             busy_until_us: BTreeMap::new(),
             block_rules: Vec::new(),
             next_block_id: 1,
@@ -88,11 +91,16 @@ impl Network {
     /// Returns how long a transfer of records or pages takes to cross a slow link, including the wait behind earlier
     /// transfers. A writer's batches are not delayed, because they have their own limit.
     pub fn transfer_delay_us(&mut self, from: Endpoint, to: Endpoint, message: &Message, now_us: u64) -> u64 {
-        if self.slowdown_factor == 1 || !is_bulk_message(message) || matches!(message, Message::Append(_)) {
+        let fixed_us = if matches!(message, Message::TransferredPages(_)) { self.page_message_us } else { 0 };
+        if self.slowdown_factor == 1 && fixed_us == 0
+            || !is_bulk_message(message)
+            || matches!(message, Message::Append(_))
+        {
             return 0;
         }
         let until_us = self.busy_until_us.entry((from, to)).or_default();
         *until_us = now_us.max(*until_us)
+            + fixed_us
             + message.to_bytes().len() as u64 * self.slowdown_factor / BANDWIDTH_BYTES_PER_US;
         *until_us - now_us
     }
@@ -226,6 +234,7 @@ impl Network {
     pub fn heal(&mut self) {
         self.block_rules.clear();
         (self.loss_permille, self.duplicate_permille, self.delay_permille) = (0, 0, 0);
+        self.page_message_us = 0;
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Options {
     /// Whether most pages are rarely changed. The loss of a record then stays visible, because no later change to the
     /// same page hides it.
     pub has_cold_pages: bool,
+    /// Whether all kinds of faults occur while small logs wrap around, for three times as long as usual.
+    pub has_long_outages: bool,
     /// The bugs to inject.
     pub injected_bugs: InjectedBugs,
     /// The script to run in place of random faults, if any.
@@ -95,9 +97,12 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     let mut plan = match options.script {
         Some(_) => FaultPlan::scripted(seed),
         None if options.nodes_share_one_log => FaultPlan::with_shared_log(seed, &options.disabled_faults),
+        None if options.has_long_outages => FaultPlan::with_long_outages(seed, &options.disabled_faults),
         None => FaultPlan::from_seed(seed, &options.disabled_faults),
     };
-    if options.has_tail_segments || options.script == Some(Script::FullSegmentsDown) {
+    if options.has_tail_segments
+        || matches!(options.script, Some(Script::FullSegmentsDown | Script::LongAbsence))
+    {
         (plan.has_tail_segments, plan.nodes_share_one_log) = (true, false);
     }
     if options.script.is_some_and(|script| Script::SCRIPTS_WITH_SPARES.contains(&script)) {
@@ -109,7 +114,8 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     }
     plan.has_page_discards = options.has_page_discards;
     plan.has_cold_pages = options.has_cold_pages;
-    if options.script == Some(Script::NodesDownWhileLogsWrap) {
+    plan.has_long_outages |= matches!(options.script, Some(Script::LongAbsence | Script::SlowRefill));
+    if plan.has_long_outages || options.script == Some(Script::NodesDownWhileLogsWrap) {
         (plan.has_cold_pages, plan.has_small_logs) = (true, true);
     }
     if options.script.is_some_and(|script| Script::DAMAGE_SCRIPTS.contains(&script)) {
@@ -132,6 +138,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         world.schedule_initial_events();
         match options.script {
             Some(script) => world.run_script(script),
+            None if plan.has_long_outages => world.run_until(3 * FAULT_PHASE_US),
             None => world.run_until(FAULT_PHASE_US),
         }
         world.stop_faults_and_check();

@@ -2,6 +2,7 @@
 //! throughout, and at the end all faults stop and the cluster must converge.
 
 mod damage;
+mod long_copies;
 mod losses;
 mod stalls;
 
@@ -67,6 +68,11 @@ pub enum Script {
     WrongBitInLastCopy,
     /// Two or three nodes lose their page files, and keep their logs.
     PageFilesLost,
+    /// A full segment, alone or with its zone, is away for five times as long as the logs last.
+    LongAbsence,
+    /// An emptied node is refilled over links so slow that the logs wrap around several times. It and a donor are
+    /// killed meanwhile.
+    SlowRefill,
 }
 
 impl Script {
@@ -90,6 +96,8 @@ impl Script {
         Script::WrongBitOnEveryNode,
         Script::WrongBitInLastCopy,
         Script::PageFilesLost,
+        Script::LongAbsence,
+        Script::SlowRefill,
     ];
 
     /// The scripts that damage page stores.
@@ -130,6 +138,8 @@ impl Script {
             Script::WrongBitOnEveryNode => "wrong-bit-on-every-node",
             Script::WrongBitInLastCopy => "wrong-bit-in-last-copy",
             Script::PageFilesLost => "page-files-lost",
+            Script::LongAbsence => "long-absence",
+            Script::SlowRefill => "slow-refill",
         }
     }
 }
@@ -174,6 +184,8 @@ impl World {
             Script::WrongBitOnEveryNode => self.flip_a_bit_on_every_host(),
             Script::WrongBitInLastCopy => self.flip_a_bit_in_the_last_copy(),
             Script::PageFilesLost => self.lose_page_files(),
+            Script::LongAbsence => self.run_long_absence_script(),
+            Script::SlowRefill => self.run_slow_refill_script(),
         }
     }
 

@@ -2,7 +2,6 @@
 
 mod config;
 
-use config::LARGE_LOG_CHUNKS;
 pub use config::WorldConfig;
 
 use std::cmp::Reverse;
@@ -139,7 +138,7 @@ impl World {
         let options = ShardOptions {
             log_bytes: config.log_chunk_count * chunk_bytes as u64,
             chunk_bytes,
-            coalesce_threshold_chunks: if plan.has_small_logs { 1 } else { LARGE_LOG_CHUNKS as usize },
+            coalesce_threshold_chunks: config.coalesce_threshold_chunks,
             cached_pages: 16,
             cached_blocks: 4,
             // With the larger size, nodes treat long records as a bulk load.

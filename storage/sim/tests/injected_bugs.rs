@@ -111,6 +111,8 @@ fn state_machine_bugs_are_caught() {
         (InjectedBug::SlowerSegmentsSkipped, Script::FastestSegmentsUnresponsive),
         (InjectedBug::TailDropsRecordsOnOneFullSegment, Script::FullSegmentsDown),
         (InjectedBug::ImagesUsedAfterTrimming, Script::FullSegmentsDown),
+        (InjectedBug::HeldChunksNotSetAside, Script::LongAbsence),
+        (InjectedBug::ResumedTransferEndsTooLate, Script::SlowRefill),
     ];
     let by_scripts = by_scripts.map(|(bug, script)| (bug, Some(script)));
     let mut missed = Vec::new();

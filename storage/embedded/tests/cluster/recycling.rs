@@ -116,12 +116,13 @@ fn idle_group_does_not_block_chunk_recycling() {
 }
 
 #[test]
-fn full_log_blocks_writers_and_loses_nothing() {
+fn a_held_log_on_a_full_disk_blocks_writers_and_loses_nothing() {
     let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(3));
     let mut options = small_options();
     options.lsn_allocation_limit = 10_000_000;
     // The log is large enough for two fetches of the largest batches.
     options.shard_options.log_bytes = 24 << 20;
+    storage.set_max_log_files(Some((24 << 20) / options.shard_options.chunk_bytes));
     let (volume, cluster) =
         EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     let mut last = model.append_text(&volume, &[PageId::new(0), PageId::new(20)], b"first");

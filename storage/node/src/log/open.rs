@@ -126,6 +126,7 @@ impl<S: Storage> Log<S> {
             is_writable: false,
             has_failed: false,
             is_device_full: false,
+            set_aside_chunk_count: 0,
         };
         Self {
             storage,

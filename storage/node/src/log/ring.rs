@@ -5,7 +5,7 @@
 //! grow while it is being written.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque, btree_map};
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use redoubt_crypto::Cipher;
@@ -38,10 +38,6 @@ pub const CONCURRENT_CHUNK_READS: usize = 8;
 /// The maximum capacity that a reused vector keeps between writes.
 pub(crate) const MAX_REUSED_VEC_CAPACITY: usize = 1024;
 
-/// If the average log write is at least this large, new chunk files are not filled with zeroes first. The file system
-/// then has to update its metadata for each write. For large writes, that costs less than writing every block twice.
-const BULK_WRITE_BYTES: usize = 64 << 10;
-
 /// How many bytes of a log chunk's index are copied before yielding to the shard's other work.
 pub(super) const INDEX_COPY_STEP_BYTES: usize = 64 << 10;
 
@@ -52,7 +48,7 @@ pub struct LogConfig {
     pub log_id: LogId,
     /// The size of a log chunk in bytes, a multiple of 4096.
     pub chunk_bytes: usize,
-    /// The maximum number of chunks (fixed-size files) that the log may grow to.
+    /// The number of chunks (fixed-size files) that the log may grow to, besides those that are set aside.
     pub max_chunks: u32,
     /// The nodes that share the log; at most `MAX_NODES_PER_LOG`.
     pub nodes: Vec<NodeId>,
@@ -143,6 +139,8 @@ pub(super) struct ChunkRing<D> {
     pub has_failed: bool,
     /// Whether the last attempt to create a file failed for lack of space.
     pub(super) is_device_full: bool,
+    /// How many chunks the log may have in addition to its configured size.
+    pub(super) set_aside_chunk_count: usize,
 }
 
 /// The log of one shard.
@@ -400,58 +398,6 @@ impl<S: Storage> Log<S> {
         ring.chunks.back().map_or([0; MAX_NODES_PER_LOG], |chunk| chunk.blocks_per_node.get())
     }
 
-    /// Grows the log by creating the file for one more log chunk.
-    ///
-    /// # Errors
-    /// `Full` when the log is at its size limit or the device is full.
-    pub async fn grow(&self) -> Result<(), LogError> {
-        self.grow_within(self.config.max_chunks).await
-    }
-
-    /// Like [`Log::grow`], but ignores the log's size limit.
-    ///
-    /// # Errors
-    /// `Full` when the device is full.
-    pub async fn grow_beyond_limit(&self) -> Result<(), LogError> {
-        self.grow_within(u32::MAX).await
-    }
-
-    async fn grow_within(&self, max_chunks: u32) -> Result<(), LogError> {
-        let place = {
-            let mut ring = self.ring.borrow_mut();
-            let unused = (0..max_chunks).find(|place| !ring.devices.contains_key(place));
-            let place = unused.filter(|_| ring.devices.len() < max_chunks as usize);
-            ring.file_creation_count += usize::from(place.is_some());
-            place.ok_or(LogError::Full)?
-        };
-        let device = self.create_chunk_file(place).await.map_err(LogError::from_grow_error);
-        self.ring.borrow_mut().file_creation_count -= 1;
-        let is_full = matches!(device, Err(LogError::Full));
-        if is_full && !self.ring.borrow().is_device_full {
-            tracing::error!(
-                file = chunk_name(place),
-                "the disk is full; when the log fills up too, writes will wait until space is freed"
-            );
-        }
-        self.ring.borrow_mut().is_device_full = is_full;
-        let device = device?;
-        let mut ring = self.ring.borrow_mut();
-        // Two tasks may have grown the log concurrently, in which case they created the same file.
-        if let btree_map::Entry::Vacant(unused) = ring.devices.entry(place) {
-            unused.insert(Rc::new(device));
-            ring.free_files.push(place);
-        }
-        Ok(())
-    }
-
-    async fn create_chunk_file(&self, file_number: u32) -> std::io::Result<S::Log> {
-        let (name, bytes) = (chunk_name(file_number), self.config.chunk_bytes as u64);
-        if self.ring.borrow().cursor.average_write_bytes >= BULK_WRITE_BYTES {
-            self.storage.allocate_log(&name, bytes).await?;
-        }
-        self.storage.open_log(&name, bytes).await
-    }
-
     /// Writes the index of the oldest full log chunk that has none on disk yet. Returns the pages that have many
     /// records in that chunk, with their record counts. Returns `None` if there is no such chunk.
     ///
@@ -528,47 +474,14 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().chunks.iter().next_back().map(|chunk| chunk.generation)
     }
 
-    /// Returns how many more chunks could be started: the free chunks, plus the chunks that the log's size limit still
-    /// allows it to create. Assumes that the device has space for them.
-    pub fn available_chunk_count(&self) -> usize {
-        let ring = self.ring.borrow();
-        ring.free_files.len() + (self.config.max_chunks as usize).saturating_sub(ring.devices.len())
-    }
-
-    /// Returns how many log chunks can be started without creating a file. Free disk space is not considered.
-    pub fn free_chunk_count(&self) -> usize {
-        self.ring.borrow().free_files.len()
-    }
-
     /// Whether a generation has been started since the log was opened.
     pub fn is_writable(&self) -> bool {
         self.ring.borrow().is_writable
     }
 
-    /// Whether the last attempt to create a file failed for lack of space.
-    pub fn is_device_full(&self) -> bool {
-        self.ring.borrow().is_device_full
-    }
-
     /// Whether the current chunk is full enough that a file for the next one should be prepared.
     pub fn should_prepare_next_chunk(&self) -> bool {
         self.ring.borrow().cursor.end_offset >= self.config.chunk_bytes / 8
-    }
-
-    /// Creates log files until `count` log chunks are free for writing. Returns false if the log reaches its size limit
-    /// or the device is full first.
-    ///
-    /// # Errors
-    /// When the device fails.
-    pub async fn ensure_free_chunks(&self, count: usize) -> Result<bool, LogError> {
-        while self.free_chunk_count() < count {
-            match self.grow().await {
-                Ok(()) => {}
-                Err(LogError::Full) => return Ok(false),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(true)
     }
 
     pub(super) fn device(&self, chunk: &Chunk) -> Rc<S::Log> {

@@ -15,6 +15,7 @@ use super::extents::BlobKind;
 use super::index::{FANOUT, IndexEdit, NodesToMove};
 use super::injected_bugs::StoreBug;
 use super::ranges::PageRanges;
+use super::saved_transfer::update_rows;
 use super::staging::{StagedUpdates, UpdateAction};
 use super::store::{MAX_CONCURRENT_READS, PageCounts, PageStore};
 use super::superblock::{MAX_BLOB_REFS, Superblock};
@@ -86,7 +87,7 @@ impl<D: PageDevice> PageStore<D> {
         } else {
             self.journal.borrow_mut().extend(inserted_entries(&edits));
         }
-        self.applied_lsns.borrow_mut().extend(applied.iter().copied());
+        update_rows(&mut self.applied_lsns.borrow_mut(), applied);
         self.counts.set(counts);
         Ok(())
     }
@@ -194,7 +195,7 @@ impl<D: PageDevice> PageStore<D> {
         change: &mut CommitBlobChanges,
     ) -> Result<(), StoreError> {
         let mut all = self.applied_lsns.borrow().clone();
-        all.extend(applied.iter().copied());
+        update_rows(&mut all, applied);
         let rows: EntryList =
             all.into_iter().map(|(segment, lsn)| (segment.get(), PageEntry::from_lsn(lsn))).collect();
         change.obsolete.append(&mut next.applied_lsn_table);

@@ -95,6 +95,11 @@ pub struct StagedUpdates {
 }
 
 impl StagedUpdates {
+    /// Moves the page updates of `other`, which must be for other pages, to these.
+    pub fn append(&mut self, other: &mut Self) {
+        self.pages.append(&mut other.pages);
+    }
+
     /// Whether nothing was staged.
     pub fn is_empty(&self) -> bool {
         self.pages.is_empty()

@@ -2,7 +2,7 @@
 //!
 //! `storage/protocol/CATCH_UP.md` describes the protocol. `donor.rs` and `receiver.rs` do the I/O of page transfers.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 
 use redoubt_io::Storage;
@@ -31,6 +31,8 @@ pub(super) struct TransferBuffers {
     /// The pages that incoming transfers have received but not yet committed to a page store. The key is the node's
     /// index in the shard, and the segment.
     pub(super) staged_pages: RefCell<BTreeMap<(usize, SegmentId), StagedPages>>,
+    /// The periodic tick at which the staged pages were last committed.
+    pub(super) last_save_tick: Cell<u64>,
 }
 
 impl<S: Storage> LocalSegments for Shard<S> {
@@ -70,8 +72,9 @@ impl<S: Storage> Shard<S> {
     pub(super) fn tick_catch_up(&self) {
         self.handle_catch_up_event(CatchUpEvent::Tick);
         let has_pins = self.catch_up.borrow().has_pinned_lsns();
-        if has_pins && self.writes.is_waiting_for_space() && self.could_aborting_transfers_free_space() {
-            self.handle_catch_up_event(CatchUpEvent::OutOfSpace);
+        let is_disk_short = self.disk_space.is_low() || self.disk_space.is_store_full();
+        if has_pins && is_disk_short && self.writes.is_waiting_for_space() {
+            self.handle_catch_up_event(CatchUpEvent::SpaceNeeded);
         }
         self.transfer_buffers.listings.borrow_mut().expire(self.handle.now_ms());
         self.handle.set_deadline(self.catch_up.borrow().next_deadline());

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
-use redoubt_protocol::{CatchUpEvent, RequestId, SegmentCore};
+use redoubt_protocol::{CatchUpEvent, LocalSegments, RequestId, SegmentCore};
 
 use super::hot_pages::HotPages;
 use super::pacing::{CoalescePacing, PageImageWritePriority};
@@ -166,6 +166,9 @@ impl<S: Storage> Shard<S> {
         if self.coalesce_oldest_chunk(urge).await? {
             self.background_loop_wakeup.set();
         } else {
+            if urge == CoalesceReason::LogPressure && !self.disk_space.is_store_full() {
+                self.set_held_chunks_aside();
+            }
             self.coalesce_state.is_active.set(false);
             self.coalesce_state.idle_tick_and_image_budget.set((self.handle.periodic_ticks(), 0));
         }
@@ -258,6 +261,7 @@ impl<S: Storage> Shard<S> {
         if count == 0 {
             return;
         }
+        self.release_set_aside_chunks(count as usize);
         self.resume_out_of_order_records();
         let in_use = self.log.chunks().len() as u64;
         self.update_counters(|counters| {
@@ -271,7 +275,10 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn coalesce_oldest_chunk(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
         let mut limits = self.coalescible_lsns_by_group(&chunk, OutOfOrderRecords::Retained);
-        if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && self.writes.is_waiting_for_space() {
+        if limits.is_err() {
+            self.set_held_chunks_aside();
+        }
+        if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && self.is_log_full() {
             self.drop_out_of_order_records();
             let is_finished = Some(chunk.generation) < self.writes.partial_batch_generation();
             limits = self.coalescible_lsns_by_group(
@@ -290,14 +297,20 @@ impl<S: Storage> Shard<S> {
                 }
                 return Ok(false);
             }
-            // Coalescing is retried when the pin is released.
-            Err(CoalesceBlocker::PinnedByTransfer) => return Ok(false),
+            Err(CoalesceBlocker::PinnedByTransfer) => {
+                // A neighbour that ends its transfer behind the shard's images needs another one, so its pin stays.
+                if self.nodes.len() == 1 || self.is_log_full() {
+                    self.handle_catch_up_event(CatchUpEvent::SpaceNeeded);
+                }
+                self.coalesce_state.is_blocked.set(true);
+                return Ok(false);
+            }
             Err(CoalesceBlocker::MissingRecords) => {
                 self.coalesce_state.is_blocked.set(true);
                 return Ok(false);
             }
         };
-        if !self.exclude_log_only_segments(&chunk, &mut limits, reason) {
+        if !self.exclude_log_only_segments(&chunk, &mut limits) {
             return Ok(false);
         }
         let most_images = if let CoalesceReason::Opportunistic(most) = reason { most } else { usize::MAX };
@@ -310,6 +323,7 @@ impl<S: Storage> Shard<S> {
             return Ok(false);
         }
         self.disk_space.set_store_full(false);
+        self.forget_records_of_segments_behind_images(limits.keys());
         if !self.prepare_to_retire_chunks().await {
             return Ok(false);
         }
@@ -318,28 +332,9 @@ impl<S: Storage> Shard<S> {
         Ok(true)
     }
 
-    /// Whether aborting all page transfers to peers might free log space. Aborting does not help if the log is full
-    /// only because writes are outpacing coalescing.
-    pub(super) fn could_aborting_transfers_free_space(&self) -> bool {
-        let is_pinned = |chunk: &Chunk| {
-            matches!(
-                self.coalescible_lsns_by_group(chunk, OutOfOrderRecords::Dropped),
-                Err(CoalesceBlocker::PinnedByTransfer)
-            )
-        };
-        self.disk_space.is_low()
-            || self.disk_space.is_store_full()
-            || self.log.full_chunks().first().is_some_and(|chunk| is_pinned(chunk))
-    }
-
     /// Removes from `limits` the log-only segments, which store records but no page images. Returns true if none of
     /// them still needs a valid record in this log chunk.
-    fn exclude_log_only_segments(
-        &self,
-        chunk: &Chunk,
-        limits: &mut CoalesceLsnByGroup,
-        reason: CoalesceReason,
-    ) -> bool {
+    fn exclude_log_only_segments(&self, chunk: &Chunk, limits: &mut CoalesceLsnByGroup) -> bool {
         let mut is_shed = true;
         for (pg, _, high) in chunk
             .lsn_ranges()
@@ -348,7 +343,8 @@ impl<S: Storage> Shard<S> {
         {
             if limits.remove(&pg).is_none_or(|limit| limit.min(high) > self.applied_lsn(0, pg)) {
                 is_shed = false;
-                if reason == CoalesceReason::LogPressure {
+                self.set_held_chunks_aside();
+                if self.has_set_aside_too_much() {
                     self.with_single_node_segment(pg, SegmentCore::on_log_full);
                 }
             }
@@ -383,6 +379,19 @@ impl<S: Storage> Shard<S> {
         self.coalesce_state
             .is_rejecting_out_of_order
             .set(self.coalesce_state.is_rejecting_out_of_order.get() || any);
+    }
+
+    /// Makes the segments that are behind their neighbours' images forget the records above their gaps. Those records
+    /// leave the log without having reached these segments' pages.
+    fn forget_records_of_segments_behind_images<'a>(&self, groups: impl Iterator<Item = &'a PgId>) {
+        for &pg in groups {
+            let applied_lsn = self.max_applied_lsn(pg);
+            self.visit_group(pg, &mut |core| {
+                if core.scl() < applied_lsn {
+                    core.forget_records_above_gap();
+                }
+            });
+        }
     }
 
     /// Resumes accepting records that leave a gap in a segment's log, once half of the shard's log is free.

@@ -182,6 +182,7 @@ impl<S: Storage> Shard<S> {
             disk_space: Default::default(),
             held_log_reported_at: Default::default(),
             reclaim_state: Default::default(),
+            set_aside: Default::default(),
             repairs: Default::default(),
             background_loop_wakeup: Default::default(),
             checkpoint: Default::default(),

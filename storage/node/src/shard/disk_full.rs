@@ -151,9 +151,11 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Whether the page files have grown into the disk space that is normally kept free. Free log chunks must then be
-    /// deleted to restore that space, so they may not be used for writers' new records.
+    /// deleted to restore that space, so they may not be used for writers' new records. The same holds for the space
+    /// that is kept free to coalesce the chunks that are set aside.
     pub(super) fn is_reserved_disk_space_in_use(&self) -> bool {
         self.storage.disk_reserve().is_some_and(|reserve| reserve.is_reserve_used_without_permission())
+            || self.lacks_room_to_set_more_aside()
     }
 
     fn will_space_be_freed(&self) -> bool {

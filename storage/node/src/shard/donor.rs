@@ -186,7 +186,14 @@ impl<S: Storage> Shard<S> {
             made_count = made_count.min(MAX_MATERIALIZED_PAGES_PER_MESSAGE);
             let made = self.read_transfer_pages(slot, offer, some, in_log).await;
             // Images may have advanced past the transfer's LSN while it was not pinned.
-            if self.applied_lsn(slot, pg) > offer.read_point {
+            let is_too_new = match &made {
+                Ok(made) => made.iter().any(|image| image.lsn > offer.last_group_record_lsn),
+                Err((_, error)) => matches!(error, MaterialiseError::ImageTooNew(_)),
+            };
+            if is_too_new || self.applied_lsn(slot, pg) > offer.read_point {
+                if let Some(core) = node.segments.borrow_mut().get_mut(&offer.from) {
+                    core.stop_sending_old_pages();
+                }
                 return Ok(None);
             }
             let made = match made {

@@ -168,7 +168,7 @@ impl<S: Storage> Shard<S> {
 
     /// Requests pages that contain the records up to `min_lsn`, and all that this node's log may have dropped.
     pub(super) fn request_pages(&self, pg: PgId, pages: Range<u64>, min_lsn: Lsn, peer: Peer) {
-        let min_lsn = min_lsn.max(self.applied_lsn(0, pg));
+        let min_lsn = min_lsn.max(self.min_replacement_lsn(pg));
         let node = &self.nodes[0];
         let segments = node.segments.borrow();
         let core = node.segment_by_group.borrow().get(&pg).and_then(|segment| segments.get(segment));
@@ -279,7 +279,7 @@ impl<S: Storage> Shard<S> {
         let mut seen = PageRanges::default();
         for (peer, reply) in replies {
             // The log may have dropped records since the pages were requested.
-            if reply.complete_lsn < self.applied_lsn(0, peer.pg) || self.is_log_only(peer.pg) {
+            if reply.complete_lsn < self.min_replacement_lsn(peer.pg) || self.is_log_only(peer.pg) {
                 continue;
             }
             // Two responses for a page may disagree on whether it exists yet. The first one counts.

@@ -52,7 +52,7 @@ impl<S: Storage> Shard<S> {
             return FULL_PERMILLE;
         }
         fill_permille(
-            self.log.full_chunk_count(),
+            self.counted_full_chunks(),
             self.log.available_chunk_count(),
             self.coalesce_threshold_in_chunks(),
         )
@@ -85,9 +85,12 @@ impl<S: Storage> Shard<S> {
     /// Returns how many log chunks may be full before the oldest is coalesced into page images. Coalescing starts well
     /// before space runs low, because it may have to wait for a VDL that a writer has not sent yet.
     pub(super) fn coalesce_threshold_in_chunks(&self) -> usize {
-        self.options
-            .coalesce_threshold_chunks
-            .min((self.log.full_chunk_count() + self.log.available_chunk_count()) / 2)
+        self.options.coalesce_threshold_chunks.min((self.log.size_in_chunks() - 1) / 2)
+    }
+
+    /// Returns the number of full chunks that count against the log's size.
+    fn counted_full_chunks(&self) -> usize {
+        self.log.full_chunk_count().saturating_sub(self.log.set_aside_chunk_count())
     }
 
     /// Pauses the shard's log writes after one write, and leaves the thread to coalescing while that has CPU work to

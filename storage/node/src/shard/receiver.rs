@@ -1,12 +1,16 @@
 //! Stores the page images that a peer sends to a lagging segment in place of the log records that it missed.
 //!
-//! The background loop verifies and stages them, one message at a time. A single page store commit then makes them all
-//! current, together with the segment's new applied LSN. Until then they are invisible, and a restart discards them.
+//! The background loop verifies and stages them, one message at a time. Staged pages are invisible until a commit of the
+//! page store. The transfer's last commit also has the segment's new applied LSN. `saved_transfers.rs` makes the earlier
+//! ones.
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::Lsn;
-use redoubt_protocol::{Address, CatchUpEvent, ControlToken, RequestId, SegmentId, StoredPage};
+use redoubt_protocol::{
+    Address, CatchUpEvent, ControlToken, ReceivedPages, RequestId, SavedTransfer, SegmentId, StoredPage,
+    TransferStart,
+};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -22,22 +26,14 @@ const PAGES_PER_YIELD: usize = 16;
 
 /// An operation on received pages, requested by a segment's state machine. Jobs run in order.
 pub(super) enum StagingJob {
-    /// Write page images received from a peer to the page store. They stay invisible until the whole transfer is
-    /// committed.
+    /// Write page images received from a peer to the page store, without committing them.
     Stage {
         /// The receiving node's slot (index in the shard).
-        receiver_slot: usize,
+        node_slot: usize,
         /// The receiving segment.
         segment: SegmentId,
-        /// Whether these pages start a new transfer from a peer. If so, the uncommitted pages of any earlier transfer
-        /// are dropped.
-        starts_transfer: bool,
-        /// The range of page numbers to keep, out of the pages that the peer sent.
-        pages: Range<u64>,
-        /// The highest LSN that any of the received page images may have.
-        max_page_lsn: Lsn,
-        /// The page images that the peer sent.
-        images: Vec<StoredPage>,
+        /// The pages that the peer sent.
+        received: ReceivedPages,
     },
     /// Commit to the page store the pages that an incoming page transfer has written so far.
     Commit {
@@ -55,8 +51,10 @@ pub(super) enum StagingJob {
 /// The pages that a transfer from a peer has written so far, and that are not committed yet.
 pub(super) struct StagedPages {
     /// The ID of the page store that holds the pages received from a peer, which are written but not committed yet.
-    page_store_id: u64,
-    updates: StagedUpdates,
+    pub(super) page_store_id: u64,
+    pub(super) updates: StagedUpdates,
+    /// The transfer's progress, if pages have been staged since it was last saved.
+    pub(super) unsaved_progress: Option<SavedTransfer>,
 }
 
 impl<S: Storage> Shard<S> {
@@ -72,46 +70,50 @@ impl<S: Storage> Shard<S> {
         for _ in 0..count {
             let Some(job) = self.transfer_buffers.staging_jobs.borrow_mut().pop_front() else { break };
             match job {
-                StagingJob::Stage {
-                    receiver_slot: slot,
-                    segment,
-                    starts_transfer,
-                    pages,
-                    max_page_lsn,
-                    images,
-                } => {
-                    if starts_transfer {
-                        self.drop_staged_pages(slot, segment);
-                        let store_id = self.nodes[slot].store.borrow().store_id();
-                        self.transfer_buffers.staged_pages.borrow_mut().insert(
-                            (slot, segment),
-                            StagedPages { page_store_id: store_id, updates: StagedUpdates::default() },
-                        );
+                StagingJob::Stage { node_slot, segment, received } => {
+                    let ReceivedPages { start, pages, max_lsn, images, progress } = received;
+                    if let Some(start) = start {
+                        self.begin_staging(node_slot, segment, start);
                     }
                     let updates =
-                        verify_received_pages(&self.handle.page_job_pool, images, pages, max_page_lsn).await;
-                    self.stage_received_pages(slot, segment, updates).await?;
+                        verify_received_pages(&self.handle.page_job_pool, images, pages, max_lsn).await;
+                    self.stage_received_pages(node_slot, segment, updates, progress).await?;
                 }
                 StagingJob::Commit { node_slot, segment, completion_token, complete_lsn } => {
                     self.commit_staged_pages(node_slot, segment, completion_token, complete_lsn).await?;
                 }
             }
         }
+        self.save_transfers().await?;
         self.drop_orphaned_staged_pages();
         Ok(())
+    }
+
+    /// Replaces a segment's staged pages with those of a new transfer. If that transfer builds on pages that the store no
+    /// longer vouches for, nothing can be staged, and it fails.
+    fn begin_staging(&self, slot: usize, segment: SegmentId, start: TransferStart) {
+        self.drop_staged_pages(slot, segment);
+        let store = Rc::clone(&self.nodes[slot].store.borrow());
+        if matches!(start, TransferStart::Resumed(saved) if store.saved_transfer(segment).as_ref() != Some(&saved))
+        {
+            return self.load_saved_transfer(slot, segment);
+        }
+        let updates = StagedUpdates::default();
+        let staged = StagedPages { page_store_id: store.store_id(), updates, unsaved_progress: None };
+        self.transfer_buffers.staged_pages.borrow_mut().insert((slot, segment), staged);
     }
 
     /// Removes and returns the uncommitted pages that a segment has received. Returns `None` if its page store has been
     /// replaced since they were written.
     fn take_staged_pages(&self, slot: usize, segment: SegmentId) -> Option<StagedUpdates> {
-        let StagedPages { page_store_id: store_id, updates } =
+        let StagedPages { page_store_id: store_id, updates, .. } =
             self.transfer_buffers.staged_pages.borrow_mut().remove(&(slot, segment))?;
         let node = &self.nodes[slot];
         let is_usable = !node.needs_rebuild.get() && node.is_free_space_known.get();
         (is_usable && node.store.borrow().store_id() == store_id).then_some(updates)
     }
 
-    fn drop_staged_pages(&self, slot: usize, segment: SegmentId) {
+    pub(super) fn drop_staged_pages(&self, slot: usize, segment: SegmentId) {
         if let Some(staged) = self.take_staged_pages(slot, segment) {
             self.nodes[slot].store.borrow().discard_staged_updates(staged);
         }
@@ -124,6 +126,7 @@ impl<S: Storage> Shard<S> {
         slot: usize,
         segment: SegmentId,
         updates: Option<Vec<PageUpdate>>,
+        progress: SavedTransfer,
     ) -> Result<(), ShardError> {
         let Some(mut staged) = self.take_staged_pages(slot, segment) else {
             return self.abort_transfer(slot, segment, None);
@@ -140,10 +143,12 @@ impl<S: Storage> Shard<S> {
             Err(error) => return Err(error.into()),
         }
         self.update_counters(|counters| counters.peer_images_received += count);
-        self.transfer_buffers
-            .staged_pages
-            .borrow_mut()
-            .insert((slot, segment), StagedPages { page_store_id: store.store_id(), updates: staged });
+        let staged = StagedPages {
+            page_store_id: store.store_id(),
+            updates: staged,
+            unsaved_progress: Some(progress),
+        };
+        self.transfer_buffers.staged_pages.borrow_mut().insert((slot, segment), staged);
         self.report_segment_event(slot, segment, CatchUpEvent::PagesStaged);
         self.deliver_outgoing();
         Ok(())
@@ -152,7 +157,7 @@ impl<S: Storage> Shard<S> {
     /// Returns the LSN up to which the page store includes a segment's records. A peer that sends pages to the segment
     /// omits those unchanged since then. Returns `None` if omitting pages is unsafe: the segment has left its
     /// protection group, or the store was rebuilt from one that was behind.
-    fn transfer_base_lsn(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
+    pub(super) fn transfer_base_lsn(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
         let segments = self.nodes[slot].segments.borrow();
         let status =
             segments.get(&segment).filter(|core| !core.is_removed_from_group())?.status(RequestId::new(0));
@@ -181,8 +186,10 @@ impl<S: Storage> Shard<S> {
             // between.
             store.discard_staged_updates(std::mem::take(&mut staged));
         }
-        match store.commit_staged(staged, &[(segment, linked.max(store.applied_lsn(segment)))]).await {
-            Ok(()) => {}
+        let mut rows = store.rows_to_save_transfer(segment, None);
+        rows.push((segment, linked.max(store.applied_lsn(segment))));
+        match store.commit_staged(staged, &rows).await {
+            Ok(()) => self.load_saved_transfer(slot, segment),
             Err(StoreError::Full) => return self.abort_transfer(slot, segment, None),
             Err(StoreError::Lost(_)) => {
                 self.mark_page_store_lost(slot);
@@ -216,7 +223,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Reports a catch-up event for a segment, unless the segment has been replaced meanwhile.
-    fn report_segment_event(
+    pub(super) fn report_segment_event(
         &self,
         slot: usize,
         segment: SegmentId,
@@ -232,19 +239,19 @@ impl<S: Storage> Shard<S> {
     /// Drops the uncommitted pages of incoming page transfers whose sender stopped responding, or whose receiving
     /// segment was removed.
     pub(super) fn drop_orphaned_staged_pages(&self) {
+        self.orphaned_staged_pages()
+            .into_iter()
+            .for_each(|(slot, segment)| self.drop_staged_pages(slot, segment));
+    }
+
+    /// Returns the segments that have staged pages but no transfer, each with its node's slot.
+    pub(super) fn orphaned_staged_pages(&self) -> Vec<(usize, SegmentId)> {
         let is_wanted = |(slot, segment): &(usize, SegmentId)| {
             let segments = self.nodes[*slot].segments.borrow();
             segments.get(segment).is_some_and(|core| core.is_receiving_pages())
         };
-        let unwanted: Vec<(usize, SegmentId)> = self
-            .transfer_buffers
-            .staged_pages
-            .borrow()
-            .keys()
-            .filter(|place| !is_wanted(place))
-            .copied()
-            .collect();
-        unwanted.into_iter().for_each(|(slot, segment)| self.drop_staged_pages(slot, segment));
+        let staged = self.transfer_buffers.staged_pages.borrow();
+        staged.keys().filter(|place| !is_wanted(place)).copied().collect()
     }
 }
 

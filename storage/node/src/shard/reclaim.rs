@@ -1,4 +1,4 @@
-//! Reclaims disk space from discarded pages, the pages of retired segments, garbage in the page stores, and surplus log
+//! Reclaims disk space from discarded pages, the pages of log-only segments, garbage in the page stores, and surplus log
 //! files.
 
 use std::cell::{Cell, RefCell};
@@ -11,7 +11,7 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, PageId, PgId};
 #[cfg(feature = "injected-bugs")]
 use redoubt_protocol::InjectedBug;
-use redoubt_protocol::SegmentId;
+use redoubt_protocol::{SegmentCore, SegmentId};
 
 use super::materialise::MaterialiseError;
 use super::{RESERVED_CHUNKS, Shard};
@@ -38,13 +38,20 @@ const GC_DISK_SPACE_DIVISOR: u64 = 16;
 pub(super) struct ReclaimState {
     /// The log records that discard a page and may not have been applied to the page stores yet, by protection group.
     pending_page_discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
-    /// The segments that have left their protection group and whose pages have been removed.
+    /// The log-only segments whose pages have been removed.
     emptied_segments: RefCell<BTreeSet<SegmentId>>,
     /// The number of the shard's periodic timer tick at which the write loop last checked for disk space to reclaim.
     last_check_tick: Cell<u64>,
     /// When space reclamation last started, as the periodic tick and the number of log chunks recycled by then. Failed
     /// work is retried only after one of the two has changed.
     last_start_tick_and_chunks: Cell<(u64, u64)>,
+}
+
+impl ReclaimState {
+    /// Notes that a segment has received pages, which must be removed again if it is or becomes log-only.
+    pub(super) fn on_pages_received(&self, segment: SegmentId) {
+        self.emptied_segments.borrow_mut().remove(&segment);
+    }
 }
 
 impl<S: Storage> Shard<S> {
@@ -58,7 +65,7 @@ impl<S: Storage> Shard<S> {
         !self.reclaim_state.pending_page_discards.borrow().is_empty()
             || self.has_surplus_log_files()
             || self.disk_space.is_low() && !self.log.full_chunks().is_empty()
-            || self.next_retired_segment().is_some()
+            || self.next_segment_with_unused_pages().is_some()
             || self
                 .usable_stores()
                 .any(|(_, store)| store.has_surplus_free_extents() || self.needs_garbage_collection(&store))
@@ -70,7 +77,7 @@ impl<S: Storage> Shard<S> {
         let before = self.reclaim_state.last_start_tick_and_chunks.replace(now);
         if now != before {
             self.apply_discards().await?;
-            self.remove_retired_segment_pages().await?;
+            self.remove_unused_pages().await?;
         }
         if now.0 != before.0 {
             while self.has_surplus_log_files() && self.log.remove_free_file().await? {}
@@ -195,7 +202,11 @@ impl<S: Storage> Shard<S> {
             for &(page, lsn) in some.iter().filter(|(_, lsn)| !self.is_discard_truncated(pg, *lsn)) {
                 let entry = match store.entry(page).await {
                     // The log has all later records of an unknown page only if it still needs this one.
-                    Err(StoreError::Corrupt(_)) if lsn > self.max_applied_lsn(pg) => None,
+                    Err(StoreError::Corrupt(_))
+                        if lsn > self.max_applied_lsn(pg).max(self.saved_transfer_lsn(pg)) =>
+                    {
+                        None
+                    }
                     Err(StoreError::Corrupt(_)) => continue,
                     entry => entry?,
                 };
@@ -215,20 +226,26 @@ impl<S: Storage> Shard<S> {
         if staged.is_empty() { Ok(()) } else { store.commit_staged(staged, &[]).await }
     }
 
-    /// Returns a segment that has left its protection group and whose pages can be removed, with its page range. Always
-    /// `None` if several storage nodes share this shard, because they also share its page images.
-    fn next_retired_segment(&self) -> Option<(SegmentId, Range<u64>)> {
+    /// Returns a segment whose pages can be removed, with its page range. That is a segment that has left its protection
+    /// group, or a log-only tail that is not fetching pages. Always `None` if several storage nodes share this shard,
+    /// because they also share its page images.
+    fn next_segment_with_unused_pages(&self) -> Option<(SegmentId, Range<u64>)> {
         let [node] = self.nodes.as_slice() else { return None };
         let (segments, emptied) = (node.segments.borrow(), self.reclaim_state.emptied_segments.borrow());
-        let (id, core) =
-            segments.iter().find(|(id, core)| core.is_removed_from_group() && !emptied.contains(id))?;
+        let is_unused = |id: SegmentId, core: &SegmentCore| {
+            core.is_removed_from_group()
+                || core.is_log_only()
+                    && !core.is_receiving_pages()
+                    && node.store.borrow().saved_transfer(id).is_none()
+        };
+        let (id, core) = segments.iter().find(|(id, core)| !emptied.contains(id) && is_unused(**id, core))?;
         (!node.needs_rebuild.get()).then(|| (*id, core.control_state().page_range()))
     }
 
-    async fn remove_retired_segment_pages(&self) -> Result<(), ShardError> {
+    async fn remove_unused_pages(&self) -> Result<(), ShardError> {
         let (store, begun) = (Rc::clone(&self.nodes[0].store.borrow()), self.handle.periodic_ticks());
         while self.handle.periodic_ticks() == begun
-            && let Some((segment, range)) = self.next_retired_segment()
+            && let Some((segment, range)) = self.next_segment_with_unused_pages()
         {
             let remove = async || {
                 let pages = store.page_ids_in_range(range.clone(), PAGES_PER_COMMIT).await?;
@@ -258,7 +275,8 @@ impl<S: Storage> Shard<S> {
     /// extra full write. A busy log keeps twice `coalesce_threshold_chunks`. An idle log keeps at most
     /// `coalesce_threshold_chunks`, and no more than the stored pages would fill.
     pub(super) fn has_surplus_log_files(&self) -> bool {
-        let kept = if self.disk_space.is_store_full() || self.disk_space.is_low() {
+        let is_short = self.disk_space.is_store_full() || self.disk_space.is_low();
+        let kept = if is_short || self.log.has_files_beyond_limit() {
             0
         } else if self.handle.is_idle() {
             let images = self.usable_stores().map(|(_, store)| store.page_counts().images).max().unwrap_or(0);

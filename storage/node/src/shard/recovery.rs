@@ -4,14 +4,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use redoubt_io::Storage;
-use redoubt_page::Lsn;
-use redoubt_protocol::{
-    Address, CatchUpEvent, ControlState, NodeId, RecordBatch, RequestId, SegmentCore, SegmentId,
-    SegmentStartLsns, SharedBytes,
-};
+use redoubt_protocol::{Address, CatchUpEvent, ControlState, NodeId, RequestId, SegmentCore};
 
 use super::coalesce::CoalesceReason;
 use super::create::store_file_name;
+use super::segment_restore::restore_segments;
 use super::store_commits::required_sequence;
 use super::{Node, Shard, ShardIdentity, ShardOptions};
 use crate::checkpoint::Checkpoint;
@@ -31,7 +28,7 @@ use crate::state::{MISSING_HISTORY_ERROR, NodeState, SegmentState};
 pub(crate) struct RecoveredNode {
     pub(crate) state: NodeState,
     /// Whether some of the node's flushed data is unreadable.
-    has_corruption: bool,
+    pub(super) has_corruption: bool,
     /// The generation of the log chunk that the node's state was read from. `None` if no chunk has its complete state:
     /// the node has then lost its control state, and holds no segments.
     pub(crate) state_log_generation: Option<LogGeneration>,
@@ -53,6 +50,9 @@ impl<S: Storage> Shard<S> {
         shard.check_unreplicated_segments()?;
         shard.free_chunk_for_startup(oldest_needed).await?;
         shard.start_new_log_chunk().await?;
+        if shard.log.bytes_beyond_size() > 0 {
+            shard.set_held_chunks_aside();
+        }
         shard.handle_lost_stores().await?;
         shard.publish_statuses();
         Ok(shard)
@@ -83,10 +83,7 @@ impl<S: Storage> Shard<S> {
             nodes.push(open_node(&*storage, &identity, slot, &memories, &options).await?);
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
-        scan_above_start_lsns(&log, &mut scanned, &nodes, &memories).await?;
-        for (slot, (node, memory)) in nodes.iter().zip(&memories).enumerate() {
-            restore_segments(&scanned, node, slot, memory);
-        }
+        restore_segments(&log, &mut scanned, &nodes, &memories).await?;
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
         for node in &shard.nodes {
             node.segment_by_group
@@ -350,111 +347,5 @@ async fn open_node<S: Storage>(
             Ok(node)
         }
         Err(error) => Err(error.into()),
-    }
-}
-
-/// Scans the parts of indexed chunks that hold records newer than a segment's restore point, which is the set of LSN
-/// positions saved with its state. Adds the results to `scanned`.
-async fn scan_above_start_lsns<S: Storage>(
-    log: &Log<S>,
-    scanned: &mut Vec<ScannedChunk>,
-    nodes: &[Node<S>],
-    recovered: &[RecoveredNode],
-) -> Result<(), ShardError> {
-    let mut wanted = BTreeMap::new();
-    for (node, memory) in nodes.iter().zip(recovered) {
-        for (segment, state) in &memory.state.segments {
-            let linked =
-                advance_start_lsns_to_applied(state.start_lsns, node.store.borrow().applied_lsn(*segment))
-                    .complete_lsn;
-            for chunk in log.chunks_overlapping(state.control.address.pg, linked, Lsn::MAX) {
-                let (_, above) = wanted.entry(chunk.generation).or_insert((chunk, linked));
-                *above = linked.min(*above);
-            }
-        }
-    }
-    for (lap, (chunk, above)) in wanted {
-        if let Err(at) = scanned.binary_search_by_key(&lap, |other| other.generation) {
-            scanned.insert(at, log.rescan_above_lsn(&chunk, above).await?);
-        }
-    }
-    Ok(())
-}
-
-/// Restores the state machines of a node's segments from its recovered state and the records in the log.
-fn restore_segments<S: Storage>(
-    scanned: &[ScannedChunk],
-    node: &Node<S>,
-    slot: usize,
-    recovered: &RecoveredNode,
-) {
-    let mut cores = BTreeMap::new();
-    for (segment, state) in &recovered.state.segments {
-        let applied_lsn = node.store.borrow().applied_lsn(*segment);
-        let point = advance_start_lsns_to_applied(state.start_lsns, applied_lsn);
-        let core = SegmentCore::restore(state.control.clone(), point);
-        cores.insert(*segment, RestoringSegment { core, applied_lsn, is_valid: !recovered.has_corruption });
-    }
-    for chunk in scanned.iter() {
-        restore_records(&mut cores, chunk, node.id, slot);
-    }
-    for RestoringSegment { mut core, applied_lsn: applied, is_valid } in cores.into_values() {
-        core.on_coalesced(applied.min(core.max_coalescible_lsn()));
-        core.set_undamaged(is_valid);
-        core.set_log_only(node.store.borrow().is_log_only(core.control_state().address.segment));
-        while core.poll_output().is_some() {}
-        node.insert_segment(core);
-    }
-}
-
-/// A segment's state machine while its records are being restored from the log.
-struct RestoringSegment {
-    core: SegmentCore,
-    /// The LSN up to which the segment's records are in page images.
-    applied_lsn: Lsn,
-    /// Whether everything read so far was valid.
-    is_valid: bool,
-}
-
-/// Adjusts a segment's saved LSNs to the page store's applied LSN (up to which its images include all records), which
-/// may have advanced since those LSNs were saved.
-fn advance_start_lsns_to_applied(point: SegmentStartLsns, applied: Lsn) -> SegmentStartLsns {
-    if applied <= point.complete_lsn {
-        // Only a store that was lost can have an applied LSN below the collected one.
-        return SegmentStartLsns { coalesced_lsn: applied, gc_lsn: point.gc_lsn.min(applied), ..point };
-    }
-    SegmentStartLsns {
-        complete_lsn: applied,
-        persisted_vdl: point.persisted_vdl.max(applied),
-        pg_tail: point.pg_tail.max(applied),
-        coalesced_lsn: applied,
-        // The images may have come from a page transfer, in which case no older page versions exist.
-        gc_lsn: applied,
-        ..point
-    }
-}
-
-/// Feeds one storage node's records from a log chunk to the state machines of the node's segments, in log order.
-fn restore_records(
-    cores: &mut BTreeMap<SegmentId, RestoringSegment>,
-    chunk: &ScannedChunk,
-    node: NodeId,
-    slot: usize,
-) {
-    for block in chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::Records) {
-        let contents = block.contents(&chunk.bytes).unwrap_or_default();
-        let Some(parts) = decode_batches(&block.header, &contents) else {
-            cores.values_mut().for_each(|restoring| restoring.is_valid = false);
-            continue;
-        };
-        for part in parts {
-            let Some(RestoringSegment { core, is_valid, .. }) = cores.get_mut(&part.segments[slot]) else {
-                continue;
-            };
-            let records = Some(&contents[part.record_range]).filter(|records| !records.is_empty());
-            let batch =
-                records.map(|records| RecordBatch::parse(SharedBytes::from(records.to_vec()))).transpose();
-            *is_valid &= batch.is_ok_and(|batch| core.restore_batch(batch.as_ref(), part.positions).is_ok());
-        }
     }
 }

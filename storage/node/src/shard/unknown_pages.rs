@@ -135,6 +135,9 @@ impl<S: Storage> Shard<S> {
         upto: Lsn,
     ) -> Result<(Page, usize), MaterialiseError> {
         let applied = self.applied_lsn(slot, pg);
+        if self.saved_transfer_lsn(pg) > upto {
+            return Err(MaterialiseError::DamagedImage);
+        }
         match self.apply_records(work, slot, pg, Page::never_written(page), applied, upto).await {
             Ok((_, 0)) | Err(MaterialiseError::BrokenChain) => Err(MaterialiseError::DamagedImage),
             built => built,
@@ -144,7 +147,9 @@ impl<S: Storage> Shard<S> {
     /// Whether coalescing may record a page as unknown and drop its records, rather than wait for a repair. It may if
     /// the log is nearly full, no store can read the page, and no peer can need the records from this log.
     pub(super) async fn may_give_up_page(&self, page: PageId, target: PageImageLsnTarget) -> bool {
-        let is_short = self.is_log_full() || self.log.available_chunk_count() <= RESERVED_CHUNKS + 2;
+        let is_short = self.is_log_full()
+            || self.log.available_chunk_count() <= RESERVED_CHUNKS + 2
+            || self.log.set_aside_chunk_count() > 0;
         if !is_short || self.nodes.iter().any(|node| node.needs_rebuild.get()) {
             return false;
         }

@@ -354,16 +354,8 @@ impl<S: Storage> Shard<S> {
             SegmentOutput::ServeImages { reply_to: to, response } => {
                 self.handle_catch_up_event(CatchUpEvent::PagesRequested { to, response })
             }
-            SegmentOutput::StageImages { is_first_of_transfer: starts_transfer, pages, max_lsn, images } => {
-                let segment = address.segment;
-                self.queue_staging(StagingJob::Stage {
-                    receiver_slot: node_slot,
-                    segment,
-                    starts_transfer,
-                    pages,
-                    max_page_lsn: max_lsn,
-                    images,
-                });
+            SegmentOutput::StageImages(received) => {
+                self.queue_staging(StagingJob::Stage { node_slot, segment: address.segment, received });
             }
             SegmentOutput::CommitImages { token: completion_token, start_lsns } => {
                 let (segment, complete_lsn) = (address.segment, start_lsns.complete_lsn);

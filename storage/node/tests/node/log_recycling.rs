@@ -97,7 +97,7 @@ fn check_after_restart(mut nodes: ShardHarness) -> ShardHarness {
 /// is queued behind records. Writes that are waiting for space must not block those that free it.
 #[test]
 fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
-    let mut nodes = ShardHarness::new(6);
+    let mut nodes = ShardHarness::with_small_disk(6);
     let five = &all_nodes()[..5];
     nodes.seal(3, &all_nodes());
     nodes.write_history(five);
@@ -129,7 +129,7 @@ fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
 /// records.
 #[test]
 fn a_full_log_still_persists_the_vdl_and_read_floor_of_records_that_do_not_fit() {
-    let mut nodes = ShardHarness::new(6);
+    let mut nodes = ShardHarness::with_small_disk(6);
     nodes.omits_vdl = true;
     while nodes.scl(0) == nodes.last_lsn {
         nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
@@ -148,7 +148,7 @@ fn a_full_log_still_persists_the_vdl_and_read_floor_of_records_that_do_not_fit()
 /// space forever.
 #[test]
 fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
-    let mut nodes = ShardHarness::new(6);
+    let mut nodes = ShardHarness::with_small_disk(6);
     nodes.omits_vdl = true;
     while nodes.scl(0) == nodes.last_lsn {
         nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
@@ -171,22 +171,23 @@ fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
 /// oldest chunk from being recycled.
 #[test]
 fn a_gap_longer_than_the_log_is_filled() {
-    let mut nodes = ShardHarness::new(6);
-    (0..400).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[], true));
-    (0..100).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
-    for _ in 0..1000 {
-        nodes.copy_missing_record(nodes.vdl());
-        nodes.send_vdl_and_read_floor(&all_nodes());
+    for mut nodes in [ShardHarness::new(6), ShardHarness::with_small_disk(6)] {
+        (0..400).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[], true));
+        (0..100).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+        for _ in 0..1000 {
+            nodes.copy_missing_record(nodes.vdl());
+            nodes.send_vdl_and_read_floor(&all_nodes());
+        }
+        assert_eq!(nodes.scl(0), nodes.last_lsn, "{:?}", nodes.counters());
+        (0..3).for_each(|page| nodes.check_page(0, page));
     }
-    assert_eq!(nodes.scl(0), nodes.last_lsn, "{:?}", nodes.counters());
-    (0..3).for_each(|page| nodes.check_page(0, page));
 }
 
 /// Tests a batch of which only the first part fits in the log. The log chunk with that part must not be recycled,
 /// because the whole batch is acknowledged once the rest is written.
 #[test]
 fn a_log_chunk_holding_a_partly_written_batch_is_not_recycled() {
-    let mut nodes = ShardHarness::new(6);
+    let mut nodes = ShardHarness::with_small_disk(6);
     nodes.append_record(0, LONG_ITEM_BYTES, &all_nodes(), true);
     nodes.append_batch(400, LONG_ITEM_BYTES);
     (0..20).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
@@ -212,22 +213,41 @@ fn a_restarted_page_transfer_does_not_block_log_recycling() {
     (0..3).for_each(|page| nodes.check_page(0, page));
 }
 
-/// A long bulk load keeps the log full. A full log alone must not abort page transfers to peers, or they would never
-/// finish.
+/// Whatever holds the oldest chunk, records are accepted. They survive a restart, and the log shrinks afterwards.
 #[test]
-fn a_full_log_aborts_a_transfer_only_if_that_frees_space() {
-    let mut nodes = ShardHarness::new(12);
-    (0..150).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), false));
-    let chunks_before = nodes.counters().chunks_in_use;
-    nodes.begin_transfer(0, 1);
-    while nodes.scl(0) == nodes.last_lsn {
-        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+fn a_held_log_grows_beyond_its_size_and_shrinks_again() {
+    for holder in ["read floor", "VDL", "transfer"] {
+        let mut nodes = ShardHarness::new(6);
+        (0..3).for_each(|page| nodes.append_record(page, LONG_ITEM_BYTES, &all_nodes(), true));
+        nodes.omits_vdl = holder == "VDL";
+        if holder == "transfer" {
+            nodes.begin_transfer(0, 1);
+        }
+        for n in 0..900 {
+            nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), holder != "read floor");
+            assert_eq!(nodes.scl(0), nodes.last_lsn, "{holder}");
+        }
+        assert!(nodes.counters().chunks_in_use > 12, "{holder}: {:?}", nodes.counters());
+        nodes.restart(1);
+        nodes.omits_vdl = false;
+        (0..200).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+        let counters = nodes.counters();
+        assert!(counters.chunks_in_use <= 3 && counters.chunks_set_aside == 0, "{holder}: {counters:?}");
+        (0..3).for_each(|page| nodes.check_page(0, page));
     }
-    (0..10).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
-    assert!((1..=chunks_before).contains(&nodes.counters().chunks_recycled), "{:?}", nodes.counters());
-    (0..400).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
-    (0..10).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
-    assert_eq!(nodes.scl(0), nodes.last_lsn);
+}
+
+/// The peer of a node that is alone in its shard continues with later pages, so its transfer holds no chunk.
+#[test]
+fn a_transfer_to_another_shard_does_not_hold_the_log() {
+    let mut nodes = ShardHarness::with_local_nodes(12, 1);
+    (0..3).for_each(|page| nodes.append_record(page, LONG_ITEM_BYTES, &[0], true));
+    nodes.begin_transfer(0, 1);
+    for n in 0..1500 {
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true);
+        assert!(nodes.counters().chunks_in_use <= 3, "{:?}", nodes.counters());
+    }
+    assert!(nodes.counters().chunks_recycled > 0);
 }
 
 /// The newest chunk's first write may be torn. An index on that chunk would make the tear look like corruption.

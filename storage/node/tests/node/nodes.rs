@@ -93,6 +93,13 @@ impl ShardHarness {
         Self::with_local_nodes(chunks, NODES)
     }
 
+    /// Like `new`, but the disk has no space for further log chunks.
+    pub fn with_small_disk(chunks: u64) -> ShardHarness {
+        let nodes = Self::new(chunks);
+        nodes.storage.set_max_log_files(Some(chunks as usize));
+        nodes
+    }
+
     /// Like `new`, but only the first `local_node_count` nodes are in the shard. The others are unreachable.
     pub fn with_local_nodes(chunks: u64, local_node_count: u16) -> ShardHarness {
         let options = ShardOptions {

@@ -1,5 +1,5 @@
-//! The sending side of a page transfer (the donor). It sends each receiver one message at a time. As long as the
-//! receiver keeps requesting pages, the donor keeps them readable as of the transfer's LSN.
+//! The sending side of a page transfer (the donor). It sends each receiver one message at a time. The donor keeps the pages
+//! readable as of the last message's read point, until the receiver stops asking or the shard needs the space.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -52,9 +52,11 @@ struct OutgoingTransfer {
     state: DonorState,
     /// The LSN as of which the receiving segment has most recently requested the pages.
     read_point: Lsn,
+    /// Whether `read_point` is pinned between two requests.
+    is_pinned: bool,
     changed_after_lsn: Lsn,
     expires_at_ms: u64,
-    /// The first page that the receiving peer requested at this page transfer's current read point.
+    /// The first page that the receiving peer requested in this transfer.
     first_page: PageId,
     /// The recipient of this transfer's most recent message, and the first page in that message.
     last_recipient_and_page: Option<(SenderId, PageId)>,
@@ -64,12 +66,30 @@ struct OutgoingTransfer {
 }
 
 impl OutgoingTransfers {
-    pub(super) fn has_no_transfers(&self) -> bool {
-        self.transfers.is_empty()
+    pub(super) fn has_pins(&self) -> bool {
+        self.transfers.values().any(|donation| donation.pinned_lsn() < Lsn::MAX)
+    }
+
+    /// Releases all pins, each as soon as no pages are being read for it.
+    pub(super) fn release_pins(&mut self, actions: &mut Vec<CatchUpAction>) {
+        for (id, donation) in &mut self.transfers {
+            if core::mem::take(&mut donation.is_pinned)
+                && matches!(donation.state, DonorState::AwaitingRequest)
+            {
+                actions.extend([CatchUpAction::DropReadAhead(*id), CatchUpAction::WakeBackgroundWorker]);
+            }
+        }
+    }
+
+    /// Returns the protection group of each transfer.
+    pub(super) fn groups(&self) -> impl Iterator<Item = PgId> {
+        self.transfers.keys().map(|id| id.pg)
     }
 
     pub(super) fn min_transfer_lsn(&self, pg: PgId) -> Option<Lsn> {
-        self.transfers.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pinned_lsn()).min()
+        let pins =
+            self.transfers.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pinned_lsn());
+        pins.min().filter(|pin| *pin < Lsn::MAX)
     }
 
     pub(super) fn next_deadline(&self) -> Option<u64> {
@@ -88,12 +108,14 @@ impl OutgoingTransfers {
             .entry(TransferId::from_message(&request))
             .or_insert(OutgoingTransfer::new(&request));
         let pin = donation.pinned_lsn();
-        if (donation.read_point, donation.changed_after_lsn)
-            != (request.read_point, request.changed_after_lsn)
-        {
+        // A later read point alone starts no new transfer, so a repeated request is still recognised.
+        if donation.changed_after_lsn != request.changed_after_lsn {
             let state = core::mem::replace(&mut donation.state, DonorState::AwaitingRequest);
             *donation = OutgoingTransfer { state, ..OutgoingTransfer::new(&request) };
         }
+        donation.read_point = request.read_point;
+        donation.is_pinned = true;
+        donation.first_page = donation.first_page.min(request.first_page);
         donation.expires_at_ms = now_ms + TRANSFER_TIMEOUT_MS;
         if donation.should_serve(to, request.first_page) {
             match &mut donation.state {
@@ -153,6 +175,7 @@ impl OutgoingTransfer {
         Self {
             state: DonorState::AwaitingRequest,
             read_point: request.read_point,
+            is_pinned: true,
             changed_after_lsn: request.changed_after_lsn,
             expires_at_ms: 0,
             first_page: request.first_page,
@@ -161,12 +184,13 @@ impl OutgoingTransfer {
         }
     }
 
-    /// The oldest LSN whose page versions this transfer needs. It can be below the newest request's read point while
+    /// The oldest LSN whose page versions this transfer needs, or `Lsn::MAX` if it needs none. It can be below the newest request's read point while
     /// pages are still being read for an earlier request.
     fn pinned_lsn(&self) -> Lsn {
+        let requested = if self.is_pinned { self.read_point } else { Lsn::MAX };
         match self.state {
-            DonorState::AwaitingRequest => self.read_point,
-            DonorState::Reading { at, .. } | DonorState::ReadingAhead { at, .. } => at.min(self.read_point),
+            DonorState::AwaitingRequest => requested,
+            DonorState::Reading { at, .. } | DonorState::ReadingAhead { at, .. } => at.min(requested),
         }
     }
 

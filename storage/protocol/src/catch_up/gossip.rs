@@ -163,7 +163,7 @@ impl Gossip {
         actions: &mut Vec<CatchUpAction>,
     ) {
         let request = self.requests.entry(core.control_state().address.segment).or_default();
-        let Some(turn) = request.next_peer_index(now_ms, core.scl()) else { return };
+        let Some(turn) = request.next_peer_index(now_ms, core.first_missing_records().0) else { return };
         let peer = select_peer(core, turn, local);
         let for_gap = peer.and_then(|(_, peer)| core.gap_request(peer));
         if for_gap.is_none() || !is_missing_records(core) {

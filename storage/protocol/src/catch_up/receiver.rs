@@ -7,21 +7,27 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use redoubt_page::{Lsn, PageId};
 
-use super::sources::{DonorRange, DonorRanges, DonorTimeoutLimit};
+use super::SavedTransfer;
+use super::sources::{DonorRange, DonorRanges, DonorTimeoutLimit, page_count};
 use crate::ids::{ControlToken, SegmentId, SenderId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::{Address, Epochs, GapFillSender, ImageRequest, TransferredPages};
+use crate::segment::TransferStart;
 
 /// The maximum number of received messages whose pages may be waiting to be written to the staging area. At this limit,
 /// no more pages are requested.
 const MAX_UNSTAGED_MESSAGES: u32 = 4;
+
+/// The full segments that are not donors are invited again after this many expiries of the retry timer, because one that
+/// was abandoned may be back.
+const TIMEOUTS_BETWEEN_INVITATIONS: u32 = 8;
 
 /// The progress of a page transfer to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PageTransferProgress {
     /// The first of the peer segments that send the pages in this transfer.
     pub first_donor: SegmentId,
-    /// The VDL as of which the pages are sent.
+    /// The VDL as of which the transfer began.
     pub read_point: Lsn,
     /// The lowest page that has not arrived, or `None` once all have arrived and are being committed.
     pub next_page: Option<PageId>,
@@ -59,11 +65,14 @@ pub(crate) enum PageTransferAction {
     /// transfer's last pages, commit the transfer.
     Stage {
         pages: Range<u64>,
+        start: Option<TransferStart>,
+        progress: SavedTransfer,
         is_last: bool,
     },
 }
 
-/// The log position that a segment reaches when a page transfer to it completes.
+/// A position as of which pages are sent. When a transfer completes, the segment reaches the position of its first
+/// message. Later messages may be as of later positions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TransferTarget {
     /// The VDL as of which the pages are sent.
@@ -72,10 +81,18 @@ pub(crate) struct TransferTarget {
     pub(crate) pg_tail: Lsn,
 }
 
+impl TransferTarget {
+    fn from_message(message: &TransferredPages) -> Self {
+        Self { read_point: message.read_point, pg_tail: message.last_group_record_lsn }
+    }
+}
+
 /// A segment's incoming page transfer, if there is one.
 #[derive(Debug, Default)]
 pub(crate) struct TransferReceiver {
     transfer: Option<IncomingTransfer>,
+    /// The unfinished transfer whose pages and progress are durable.
+    saved: Option<SavedTransfer>,
     retry_limit: DonorTimeoutLimit,
 }
 
@@ -101,6 +118,10 @@ struct IncomingTransfer {
     fill_source: GapFillSender,
     donors: DonorRanges,
     has_invited_donors: bool,
+    /// How the transfer begins, until its first pages have arrived.
+    start: Option<TransferStart>,
+    /// How often the retry timer must expire before the peers that are not donors are invited again.
+    timeouts_until_invitation: u32,
     /// The connection on which the most recent pages arrived. The result of the page transfer is acknowledged on it.
     sender: SenderId,
     /// The number of received messages whose pages have not been written to the page store yet.
@@ -115,6 +136,15 @@ impl TransferReceiver {
         self.transfer.as_ref().map(|transfer| transfer.target)
     }
 
+    pub(crate) fn set_saved_transfer(&mut self, saved: Option<SavedTransfer>) {
+        self.saved = saved;
+    }
+
+    /// Returns the saved transfer, if finishing it would advance the segment.
+    pub(crate) fn resumable(&self, own: &ReceivingSegment) -> Option<&SavedTransfer> {
+        self.saved.as_ref().filter(|saved| saved.is_resumable(own))
+    }
+
     /// The log position to which the incoming page transfer brings the segment. `None` unless the transfer is being
     /// committed, and so can no longer be abandoned.
     pub(crate) fn committing_target(&self) -> Option<TransferTarget> {
@@ -126,7 +156,7 @@ impl TransferReceiver {
 
     pub(crate) fn progress(&self) -> Option<PageTransferProgress> {
         let IncomingTransfer { donors, target, .. } = self.transfer.as_ref()?;
-        let next_page = donors.first_missing_page().and_then(PageId::try_new);
+        let next_page = donors.missing_pages().first().and_then(|pages| PageId::try_new(pages.start));
         Some(PageTransferProgress {
             first_donor: donors.donors().first()?.segment,
             read_point: target.read_point,
@@ -171,14 +201,21 @@ impl TransferReceiver {
                     false => PageTransferAction::Ignore,
                 };
             }
+            let saved =
+                self.resumable(own).filter(|saved| saved.pg_tail <= message.last_group_record_lsn).cloned();
             let transfer = self.transfer.insert(IncomingTransfer::new(message, from, own.page_range.clone()));
+            if let Some(saved) = saved {
+                transfer.resume(own, saved);
+                return PageTransferAction::SendDuePageRequests;
+            }
             // An offer omits the pages without a record above SCL. But the commit releases the log, which has the only
             // local copy of the records that are not coalesced, so the transfer must include those pages too.
             if message.changed_after_lsn > own.coalesced_lsn
                 && !own.bugs.has(InjectedBug::TransferOmitsUncoalescedPages)
             {
                 transfer.changed_after_lsn = own.coalesced_lsn;
-                let request = transfer.build_request(own, message.from, own.page_range.start);
+                let request =
+                    transfer.build_request(own, message.from, transfer.target, own.page_range.start);
                 return request.map_or(PageTransferAction::Ignore, PageTransferAction::RequestFirstPages);
             }
         }
@@ -190,7 +227,7 @@ impl TransferReceiver {
     /// pages from several peers. Returns whether the transfer in progress continues.
     ///
     /// An offer from a new peer shows that the peer has all records up to the transfer's target LSN, so it can become a
-    /// donor. An offer from a current donor means that this donor can no longer serve pages as of that LSN.
+    /// donor. An offer from a current donor means that this donor cannot serve the position that it was asked for.
     fn handle_additional_offer(&mut self, from: SenderId, offer: &TransferredPages) -> bool {
         let retry_limit = self.retry_limit;
         let is_shared = |t: &&mut IncomingTransfer| {
@@ -198,17 +235,14 @@ impl TransferReceiver {
                 && t.fill_source == offer.source
                 && !t.donors.are_all_unresponsive(retry_limit)
         };
-        let Some(IncomingTransfer { donors, target, changed_after_lsn: changed_after, .. }) =
-            self.transfer.as_mut().filter(is_shared)
-        else {
-            return false;
-        };
+        let Some(transfer) = self.transfer.as_mut().filter(is_shared) else { return false };
+        let has_target = offer.last_group_record_lsn >= transfer.target.pg_tail;
+        let IncomingTransfer { donors, changed_after_lsn, .. } = transfer;
         match donors.contains(offer.from) {
-            false if offer.last_group_record_lsn >= target.pg_tail => donors.add(offer.from, from),
+            false if has_target => donors.add(offer.from, from, TransferTarget::from_message(offer)),
             true if donors.donors().len() == 1 => return false,
-            true if offer.read_point != target.read_point && offer.changed_after_lsn == *changed_after => {
-                donors.remove(offer.from)
-            }
+            true if offer.changed_after_lsn == *changed_after_lsn && has_target => return false,
+            true if offer.changed_after_lsn == *changed_after_lsn => donors.remove(offer.from),
             _ => {}
         }
         true
@@ -245,13 +279,14 @@ impl TransferReceiver {
         let may_ask =
             |source: &&DonorRange| source.pages.start > own.page_range.start || source.timeout_count <= 1;
         let request = |source: &DonorRange| {
-            Some((source.connection, transfer.build_request(own, source.segment, source.pages.start)?))
+            let request = transfer.build_request(own, source.segment, source.position, source.pages.start)?;
+            Some((source.connection, request))
         };
         due.iter().filter(may_ask).filter_map(request).collect()
     }
 
     /// Returns requests that ask more peers to help with the incoming page transfer, each by supplying some of the
-    /// pages. They are returned only once per transfer.
+    /// pages. They are returned after the first message, and then at long intervals.
     pub(crate) fn take_extra_donor_requests(
         &mut self,
         own: &ReceivingSegment,
@@ -260,15 +295,16 @@ impl TransferReceiver {
         // The first message starts the staging, so no other message may overtake it.
         let is_due = |t: &&mut IncomingTransfer| {
             t.state == ReceiverState::Receiving
-                && !t.has_invited_donors
+                && t.timeouts_until_invitation == 0
                 && t.fill_source == GapFillSender::Peer
         };
         let Some(transfer) = self.transfer.as_mut().filter(is_due) else { return Vec::new() };
         transfer.has_invited_donors = true;
+        transfer.timeouts_until_invitation = TIMEOUTS_BETWEEN_INVITATIONS;
+        let any_position = TransferTarget { read_point: Lsn::ZERO, pg_tail: Lsn::ZERO };
         full_segments
             .filter(|peer| *peer != own.address.segment && !transfer.donors.contains(*peer))
-            .filter_map(|peer| transfer.build_request(own, peer, 0))
-            .map(|request| ImageRequest { read_point: Lsn::ZERO, pg_tail: Lsn::ZERO, ..request })
+            .filter_map(|peer| transfer.build_request(own, peer, any_position, 0))
             .collect()
     }
 
@@ -277,6 +313,10 @@ impl TransferReceiver {
     pub(crate) fn on_timeout(&mut self) {
         if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.can_request_more()) {
             transfer.donors.on_timeout(&mut self.retry_limit);
+            // A transfer that no donor answers must be able to end.
+            if transfer.donors.donors().iter().any(|donor| donor.timeout_count <= 1) {
+                transfer.timeouts_until_invitation = transfer.timeouts_until_invitation.saturating_sub(1);
+            }
         }
         self.transfer.take_if(|transfer| transfer.donors.donors().is_empty());
     }
@@ -359,17 +399,32 @@ impl TransferReceiver {
 
 impl IncomingTransfer {
     fn new(offer: &TransferredPages, from: SenderId, pages: Range<u64>) -> Self {
+        let target = TransferTarget::from_message(offer);
         Self {
             state: ReceiverState::Requesting,
-            target: TransferTarget { read_point: offer.read_point, pg_tail: offer.last_group_record_lsn },
+            target,
             changed_after_lsn: offer.changed_after_lsn,
             fill_source: offer.source,
-            donors: DonorRanges::new(offer.from, from, pages),
+            donors: DonorRanges::new(offer.from, from, target, pages),
             has_invited_donors: false,
+            start: Some(TransferStart::New),
+            timeouts_until_invitation: 0,
             sender: from,
             unstaged_message_count: 0,
             covered_page_count: 0,
         }
+    }
+
+    /// Turns a transfer that has just begun into the continuation of a saved one.
+    fn resume(&mut self, own: &ReceivingSegment, saved: SavedTransfer) {
+        if !own.bugs.has(InjectedBug::ResumedTransferEndsTooLate) {
+            self.target = TransferTarget { read_point: saved.read_point, pg_tail: saved.pg_tail };
+        }
+        self.changed_after_lsn = saved.changed_after_lsn;
+        self.donors.restrict_to(&saved.missing_pages);
+        self.covered_page_count =
+            page_count(&own.page_range) - saved.missing_pages.iter().map(page_count).sum::<u64>();
+        self.start = Some(TransferStart::Resumed(saved));
     }
 
     /// Whether more pages are expected.
@@ -381,15 +436,12 @@ impl IncomingTransfer {
         self.expects_more_pages() && self.unstaged_message_count < MAX_UNSTAGED_MESSAGES
     }
 
+    /// Whether a message belongs to this transfer. Its pages may be newer than the target, but never older.
     fn matches_message(&self, message: &TransferredPages) -> bool {
         self.donors.contains(message.from)
-            && (self.fill_source, self.target.read_point, self.target.pg_tail, self.changed_after_lsn)
-                == (
-                    message.source,
-                    message.read_point,
-                    message.last_group_record_lsn,
-                    message.changed_after_lsn,
-                )
+            && message.source == self.fill_source
+            && message.changed_after_lsn == self.changed_after_lsn
+            && message.last_group_record_lsn >= self.target.pg_tail
     }
 
     fn accept(
@@ -399,8 +451,15 @@ impl IncomingTransfer {
         message: &TransferredPages,
     ) -> PageTransferAction {
         let sent = message.first_page.get()..message.next_page.map_or(own.page_range.end, PageId::get);
-        // A message that was not expected is a duplicate.
+        let is_offer = sent.start == own.page_range.start;
+        let is_later = self.donors.advance_position(message.from, TransferTarget::from_message(message));
         let Some(pages) = self.donors.on_pages(message.from, from, sent) else {
+            // A donor of release 0.6.0 responds with an offer when it no longer has the requested position.
+            if is_offer && is_later {
+                self.donors.repeat_request(message.from);
+                return PageTransferAction::SendDuePageRequests;
+            }
+            // Any other message that was not expected is a duplicate.
             return PageTransferAction::Ignore;
         };
         self.unstaged_message_count += 1;
@@ -409,16 +468,23 @@ impl IncomingTransfer {
         if self.covered_page_count > 0 {
             self.state = ReceiverState::Receiving;
         }
-        let is_last = self.donors.first_missing_page().is_none()
+        let progress = SavedTransfer {
+            read_point: self.target.read_point,
+            pg_tail: self.target.pg_tail,
+            changed_after_lsn: self.changed_after_lsn,
+            missing_pages: self.donors.missing_pages(),
+        };
+        let is_last = progress.missing_pages.is_empty()
             || own.bugs.has(InjectedBug::TransferCommittedEarly)
             || own.bugs.has(InjectedBug::TransferCommittedAfterOneRange) && message.next_page.is_none();
-        PageTransferAction::Stage { pages, is_last }
+        PageTransferAction::Stage { pages, start: self.start.take(), progress, is_last }
     }
 
     fn build_request(
         &self,
         own: &ReceivingSegment,
         donor: SegmentId,
+        position: TransferTarget,
         first_page: u64,
     ) -> Option<ImageRequest> {
         Some(ImageRequest {
@@ -426,8 +492,8 @@ impl IncomingTransfer {
             from: own.address.segment,
             epochs: own.epochs,
             source: self.fill_source,
-            read_point: self.target.read_point,
-            pg_tail: self.target.pg_tail,
+            read_point: position.read_point,
+            pg_tail: position.pg_tail,
             changed_after_lsn: self.changed_after_lsn,
             first_page: PageId::try_new(first_page)?,
         })

@@ -4,6 +4,7 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use super::receiver::TransferTarget;
 use crate::ids::{SegmentId, SenderId};
 
 /// How many consecutive page requests to the only donor segment may time out before another donor is sought.
@@ -43,6 +44,8 @@ impl DonorTimeoutLimit {
 pub(super) struct DonorRange {
     pub(super) segment: SegmentId,
     pub(super) connection: SenderId,
+    /// The position as of which pages are requested from this donor. It advances when the donor sends later ones.
+    pub(super) position: TransferTarget,
     /// The pages that this donor has yet to send.
     pub(super) pages: Range<u64>,
     is_requested: bool,
@@ -58,10 +61,25 @@ pub(super) struct DonorRanges {
 }
 
 impl DonorRanges {
-    pub(super) fn new(segment: SegmentId, connection: SenderId, pages: Range<u64>) -> Self {
+    /// Begins a transfer of `pages`, whose first message the donor has sent or was asked for.
+    pub(super) fn new(
+        segment: SegmentId,
+        connection: SenderId,
+        position: TransferTarget,
+        pages: Range<u64>,
+    ) -> Self {
         let min_range_pages = (page_count(&pages) / 16).clamp(1, MIN_RANGE_PAGES);
-        let first = DonorRange { segment, connection, pages, is_requested: true, timeout_count: 0 };
+        let first = DonorRange { segment, connection, position, pages, is_requested: true, timeout_count: 0 };
         Self { donors: alloc::vec![first], unassigned_ranges: Vec::new(), min_range_pages }
+    }
+
+    /// Limits a transfer that has just begun to these ranges, none of which has been requested.
+    pub(super) fn restrict_to(&mut self, missing: &[Range<u64>]) {
+        self.unassigned_ranges = missing.iter().rev().cloned().collect();
+        for donor in &mut self.donors {
+            donor.pages = 0..0;
+            donor.is_requested = false;
+        }
     }
 
     pub(super) fn donors(&self) -> &[DonorRange] {
@@ -72,14 +90,29 @@ impl DonorRanges {
         self.donors.iter().any(|source| source.segment == segment)
     }
 
-    pub(super) fn add(&mut self, segment: SegmentId, connection: SenderId) {
+    pub(super) fn add(&mut self, segment: SegmentId, connection: SenderId, position: TransferTarget) {
         self.donors.push(DonorRange {
             segment,
             connection,
+            position,
             pages: 0..0,
             is_requested: false,
             timeout_count: 0,
         });
+    }
+
+    /// Notes the position as of which a donor has sent pages. Returns whether it is later than before.
+    pub(super) fn advance_position(&mut self, segment: SegmentId, position: TransferTarget) -> bool {
+        let is_passed = |donor: &&mut DonorRange| {
+            donor.segment == segment && donor.position.read_point < position.read_point
+        };
+        self.donors.iter_mut().find(is_passed).map(|donor| donor.position = position).is_some()
+    }
+
+    /// Makes the request to a donor due again.
+    pub(super) fn repeat_request(&mut self, segment: SegmentId) {
+        let donor = self.donors.iter_mut().filter(|donor| donor.segment == segment);
+        donor.for_each(|donor| donor.is_requested = false);
     }
 
     pub(super) fn remove(&mut self, segment: SegmentId) {
@@ -103,10 +136,12 @@ impl DonorRanges {
         Some(sent.start..source.pages.start)
     }
 
-    /// Returns the lowest page number that the page transfer has not received yet.
-    pub(super) fn first_missing_page(&self) -> Option<u64> {
+    /// Returns the ranges of page numbers that the transfer has not received yet, in ascending order.
+    pub(super) fn missing_pages(&self) -> Vec<Range<u64>> {
         let ranges = self.donors.iter().map(|source| &source.pages).chain(&self.unassigned_ranges);
-        ranges.filter(|pages| !pages.is_empty()).map(|pages| pages.start).min()
+        let mut missing: Vec<Range<u64>> = ranges.filter(|pages| !pages.is_empty()).cloned().collect();
+        missing.sort_by_key(|pages| pages.start);
+        missing
     }
 
     /// Assigns page ranges to the idle donors (the peer segments that supply pages), and returns the donors that should
@@ -159,6 +194,6 @@ impl DonorRanges {
     }
 }
 
-fn page_count(pages: &Range<u64>) -> u64 {
+pub(super) fn page_count(pages: &Range<u64>) -> u64 {
     pages.end.saturating_sub(pages.start)
 }

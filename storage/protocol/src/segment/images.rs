@@ -5,8 +5,8 @@
 
 use super::*;
 
-use crate::catch_up::PageTransferProgress;
 use crate::catch_up::receiver::{PageTransferAction, ReceivingSegment, TransferTarget};
+use crate::catch_up::{PageTransferProgress, SavedTransfer};
 use crate::history::TruncationHistory;
 use crate::ids::SegmentId;
 use crate::stored_page::{PageImages, StoredPage};
@@ -68,8 +68,14 @@ impl SegmentCore {
         self.queue_output(SegmentOutput::ServeImages { reply_to, response });
     }
 
-    /// Handles a peer's request for page images. The transfer continues at the page that the peer asks for. It restarts
-    /// if this segment may no longer have page versions as old as the requested LSN.
+    /// Stops sending pages as of read points below the persisted VDL, because the stored pages may pass them. Transfers
+    /// continue as of a later read point.
+    pub fn stop_sending_old_pages(&mut self) {
+        self.min_transfer_read_point = self.persisted_positions.vdl;
+    }
+
+    /// Handles a peer's request for page images. The transfer continues at the page that the peer asks for. The pages
+    /// are as of a later read point than the requested one if this segment may no longer have such old versions.
     pub(super) fn on_image_request(&mut self, from: SenderId, ask: &ImageRequest) {
         if let Err(reason) = self.check_gap_fill_epochs(ask.epochs, ask.source) {
             return self.reject(from, RequestId::new(0), reason);
@@ -78,14 +84,19 @@ impl SegmentCore {
         let needed = if ask.source == GapFillSender::Peer { ask.pg_tail } else { ask.read_point };
         let is_known = needed <= self.persisted_positions.vdl
             && ask.pg_tail <= ask.read_point.min(self.record_links.scl());
-        // The read floor does not matter: a page can be rebuilt as of this LSN as long as no image has passed it.
-        let is_served = ask.read_point >= self.coalesced_lsn.max(self.gc_lsn);
         let is_here =
             ask.read_point > Lsn::ZERO && self.durable_control.page_range().contains(&ask.first_page.get());
-        if !self.is_undamaged || self.is_log_only() || !is_known || !is_served || !is_here {
+        if !self.is_undamaged || self.is_log_only() || !is_known || !is_here {
             return self.offer_page_transfer(from, ask.from, ask.epochs, ask.source, ask.changed_after_lsn);
         }
-        self.serve_images(from, ask);
+        // The read floor does not matter: a page can be rebuilt as of this LSN as long as no image has passed it.
+        if ask.read_point >= self.coalesced_lsn.max(self.gc_lsn).max(self.min_transfer_read_point) {
+            return self.serve_images(from, ask);
+        }
+        let LogPositions { vdl: read_point, pg_tail, .. } = self.persisted_positions;
+        if self.record_links.scl() >= pg_tail {
+            self.serve_images(from, &ImageRequest { read_point, pg_tail, ..*ask });
+        }
     }
 
     /// Handles page images that replace missing records.
@@ -108,14 +119,15 @@ impl SegmentCore {
             PageTransferAction::MarkTailStalled => self.mark_tail_stalled(from),
             PageTransferAction::RequestFirstPages(request) => self.send(from, Message::ImageRequest(request)),
             PageTransferAction::SendDuePageRequests => self.request_next_images(),
-            PageTransferAction::Stage { pages, is_last } => {
-                let is_first = pages.start == own.page_range.start;
-                self.queue_output(SegmentOutput::StageImages {
-                    is_first_of_transfer: is_first,
+            PageTransferAction::Stage { pages, start, progress, is_last } => {
+                let max_lsn = message.last_group_record_lsn;
+                self.queue_output(SegmentOutput::StageImages(ReceivedPages {
+                    start,
                     pages,
-                    max_lsn: message.last_group_record_lsn,
+                    max_lsn,
                     images,
-                });
+                    progress,
+                }));
                 if is_last {
                     self.begin_page_transfer_commit(&own);
                 }
@@ -139,7 +151,7 @@ impl SegmentCore {
     }
 
     /// While this segment is receiving pages from a peer, returns requests that ask the other full segments to supply
-    /// some of those pages. The requests are returned only once per transfer.
+    /// some of those pages.
     pub(crate) fn take_requests_for_extra_donors(&mut self) -> Vec<ImageRequest> {
         if !self.is_receiving_pages() {
             return Vec::new();
@@ -162,6 +174,17 @@ impl SegmentCore {
         for (origin, request) in self.transfer_receiver.take_requests(&own) {
             self.send(origin, Message::ImageRequest(request));
         }
+    }
+
+    /// Sets the unfinished transfer whose pages and progress are durable. The next transfer resumes it if it can.
+    pub fn set_saved_transfer(&mut self, saved: Option<SavedTransfer>) {
+        self.transfer_receiver.set_saved_transfer(saved);
+    }
+
+    /// Whether the saved transfer is in progress, or may be resumed.
+    pub fn wants_saved_transfer(&self) -> bool {
+        self.is_receiving_pages()
+            || self.transfer_receiver.resumable(&self.receiving_segment_state()).is_some()
     }
 
     /// Whether a page transfer to this segment is in progress.
@@ -205,19 +228,10 @@ impl SegmentCore {
         })
     }
 
-    /// Whether a batch of records comes after a gap in the segment's records that a page transfer is closing. Such a
-    /// batch need not be stored, because it can be fetched from peers after the transfer.
-    #[inline]
-    pub(super) fn is_above_gap_closed_by_transfer(&self, batch: &RecordBatch) -> bool {
-        let held =
-            || if self.is_tail_segment() { self.record_links.highest_lsn() } else { self.record_links.scl() };
-        self.is_transfer_closing_gap() && batch.summary().prev_pg_lsn() > held()
-    }
-
     /// Whether a page transfer is in progress to close a gap in the segment's records. A tail segment may also receive
     /// pages without having a gap, when it temporarily replaces a full segment.
     #[inline]
-    pub(super) fn is_transfer_closing_gap(&self) -> bool {
+    pub(crate) fn is_transfer_closing_gap(&self) -> bool {
         self.transfer_receiver
             .target()
             .is_some_and(|target| !self.is_tail_segment() || target.pg_tail > self.record_links.scl())

@@ -8,6 +8,7 @@ use core::ops::Range;
 use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::batch::RecordBatch;
+use crate::catch_up::SavedTransfer;
 use crate::control::ControlState;
 use crate::history::TruncationHistory;
 use crate::ids::{ControlToken, PersistToken, RequestId, SenderId};
@@ -53,6 +54,31 @@ pub enum RecordRequester {
     /// The requester is this peer segment. It gets the records in `GapFill` messages, beginning at the start of the
     /// requested range.
     Peer(Address),
+}
+
+/// How a page transfer begins. Either way, the pages that an earlier transfer has staged are dropped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TransferStart {
+    /// The transfer fetches every range of pages.
+    New,
+    /// The transfer fetches only what this one lacks. It must fail unless that is still the saved transfer.
+    Resumed(SavedTransfer),
+}
+
+/// The pages of one message of a page transfer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReceivedPages {
+    /// How the transfer begins, if these are its first pages.
+    pub start: Option<TransferStart>,
+    /// The range of page numbers to keep. Another donor supplies the pages outside it.
+    pub pages: Range<u64>,
+    /// The highest LSN that any of the pages may have.
+    pub max_lsn: Lsn,
+    /// The pages, which are not validated yet.
+    pub images: Vec<StoredPage>,
+    /// The transfer's progress after these pages. The driver may commit the staged pages together with it, and must
+    /// then call `set_saved_transfer`.
+    pub progress: SavedTransfer,
 }
 
 /// An action that a segment's state machine asks its caller to perform, such as a disk write or sending a message.
@@ -125,20 +151,9 @@ pub enum SegmentOutput {
         /// The `TransferredPages` message to send. The driver fills in the pages and `next_page`.
         response: TransferredPages,
     },
-    /// Write these pages, received from a peer, to a staging area, which need not be durable. `CommitImages` later
-    /// makes them part of the segment all at once.
-    StageImages {
-        /// Whether these are the first pages of a transfer. Any previously staged pages are then dropped.
-        is_first_of_transfer: bool,
-        /// The range of page numbers to write to the staging area. Another peer segment supplies the pages outside this
-        /// range.
-        pages: Range<u64>,
-        /// The highest LSN that any of the pages received from the peer may have.
-        max_lsn: Lsn,
-        /// The page images received from a peer, not validated yet. After staging them, report the result to `CatchUp`
-        /// as `PagesStaged` or `StagingFailed`.
-        images: Vec<StoredPage>,
-    },
+    /// Write these pages, received from a peer, to a staging area, which need not be durable. Report the result to
+    /// `CatchUp` as `PagesStaged` or `StagingFailed`.
+    StageImages(ReceivedPages),
     /// Atomically and durably replace the segment's page images with the staged pages, and store `start_lsns` with
     /// them. Report the result to `CatchUp` as `PagesCommitted` or `StagingFailed`.
     CommitImages {

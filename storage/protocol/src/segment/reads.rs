@@ -123,24 +123,38 @@ impl SegmentCore {
     }
 
     /// The gossip request to send to a peer, if this segment may send one. It asks for the records in the gap above SCL
-    /// if a gap is known, or else for any records above SCL. `CatchUp` decides when and where to send it. Returns
-    /// `None` during a page transfer.
+    /// if a gap is known, or else for any records above SCL. During a page transfer it asks only for the records that are
+    /// known to be missing after the transfer. `CatchUp` decides when and where to send it.
     pub fn gap_request(&self, peer: Address) -> Option<GapRequest> {
         let epochs = self.durable_control.epochs();
         self.check_epochs(epochs).ok()?;
+        let (scl, gap_end) = self.first_missing_records();
         if self.is_transfer_closing_gap() {
-            return None;
+            let is_missing = gap_end.is_some() || scl < self.persisted_positions.pg_tail;
+            if !is_missing || self.rejects_records_after_gap {
+                return None;
+            }
         }
         Some(GapRequest {
             to: peer,
             requesting_segment: self.durable_control.address.segment,
             epochs,
-            scl: self.record_links.scl(),
-            gap_end: self.record_links.gap_end_lsn().unwrap_or(Lsn::MAX),
+            scl,
+            gap_end: gap_end.unwrap_or(Lsn::MAX),
         })
     }
 
+    /// Returns the LSN after which the segment needs records, and the last LSN that it needs if it has later ones. It
+    /// needs none of those that a page transfer replaces.
+    pub(crate) fn first_missing_records(&self) -> (Lsn, Option<Lsn>) {
+        match self.transfer_receiver.target().filter(|_| self.is_transfer_closing_gap()) {
+            Some(target) => self.record_links.first_gap_above(target.pg_tail),
+            None => (self.record_links.scl(), self.record_links.gap_end_lsn()),
+        }
+    }
+
     /// Whether the segment has records above SCL that wait for a gap to close.
+    #[inline]
     pub fn has_gap(&self) -> bool {
         self.record_links.gap_end_lsn().is_some()
     }

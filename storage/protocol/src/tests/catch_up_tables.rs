@@ -282,7 +282,7 @@ fn a_donor_serves_one_message_at_a_time_and_resends_with_backoff() {
 
 #[test]
 fn a_donor_keeps_its_lsn_pinned_while_pages_are_requested_or_read() {
-    let out_of_space = || Step::Event(CatchUpEvent::OutOfSpace);
+    let out_of_space = || Step::Event(CatchUpEvent::SpaceNeeded);
     let mut shard = embedded_shard();
     let table = vec![
         (0, pages_requested_step(40, 0), "serve 0 at 40, pin 40"),
@@ -292,7 +292,9 @@ fn a_donor_keeps_its_lsn_pinned_while_pages_are_requested_or_read() {
         (0, serving_ended_step(), "serve 0 at 50, wake, pin 50"),
         (9_000, TICK, "pin 50"),
         (9_000, out_of_space(), "pin 50"),
-        (9_000, serving_ended_step(), "pin 50"),
+        (9_000, serving_ended_step(), "wake"),
+        (9_000, pages_requested_step(55, 0), "serve 0 at 55, pin 55"),
+        (9_000, serving_ended_step(), "pin 55"),
         (9_000, out_of_space(), "drop, wake"),
         (9_000, pages_requested_step(60, 0), "serve 0 at 60, pin 60"),
         (9_000, serving_ended_step(), "pin 60"),

@@ -303,7 +303,7 @@ fn a_segment_survives_arbitrary_messages() {
                     SegmentOutput::PersistRecords { token, .. } => logged = token,
                     SegmentOutput::PersistControl { token, .. } => stored = token,
                     SegmentOutput::CommitImages { token, .. } => committing = Some(token),
-                    SegmentOutput::StageImages { .. } => is_staged = true,
+                    SegmentOutput::StageImages(_) => is_staged = true,
                     _ => {}
                 }
             }

@@ -7,6 +7,7 @@ use redoubt_page::{Lsn, MembershipEpoch, PageId};
 use super::segment_harness::*;
 use super::{lsn, member};
 use crate::bytes::SharedBytes;
+use crate::catch_up::SavedTransfer;
 use crate::control::ControlState;
 use crate::geometry::Membership;
 use crate::ids::{ControlToken, PersistToken, SegmentId};
@@ -47,11 +48,10 @@ fn images_are_staged_four_messages_at_a_time_and_committed_atomically() {
     (0..3).for_each(|_| core.on_images_staged());
     core.on_message(OTHER_SENDER, images_message(0, Some(1)));
     assert_outputs(&mut core, "");
-    // Records that would only wait for the images are rejected, and records that link are accepted.
+    // Records are logged meanwhile, whether or not they wait for the images.
     append(&mut core, 30, 31, 33);
-    assert_outputs(&mut core, "no@1 TooManyGaps");
     append(&mut core, 0, 1, 5);
-    assert_outputs(&mut core, "log 1: 1..5");
+    assert_outputs(&mut core, "log 1: 31..33, log 2: 1..5");
     core.on_message(OTHER_SENDER, images_message(4, None));
     core.on_images_staged();
     assert_outputs(&mut core, "stage 8192, commit 1: 30 at 40");
@@ -113,7 +113,7 @@ fn a_transfer_includes_every_page_that_is_not_coalesced() {
     assert_outputs(&mut core, "stage anew 8192, ask@2 5..1 at 40");
     assert_eq!(core.take_requests_for_extra_donors().len(), 4);
     core.on_message(WRITER, transfer_offer_message(4, 9, 50));
-    assert_outputs(&mut core, "ask@1 5..51 at 40");
+    assert_outputs(&mut core, "ask@1 5..51 at 50");
     core.on_message(WRITER, transfer_offer_message(4, 9, 50));
     assert_eq!(core.retry_image_requests().len(), 2, "a late offer costs no source");
 }
@@ -140,7 +140,7 @@ fn donors_share_the_pages_and_take_over_from_an_unresponsive_one() {
     core.on_message(WRITER, of_helper(29, 0, Some(20)));
     assert_outputs(&mut core, "");
     core.on_message(WRITER, of_helper(35, 0, Some(20)));
-    assert_outputs(&mut core, "ask@1 0..60 at 40");
+    assert_outputs(&mut core, "ask@1 0..60 at 35");
     core.on_message(WRITER, of_helper(40, 60, None));
     assert_outputs(&mut core, "stage 8192, ask@1 0..40 at 40");
     assert_eq!((core.retry_image_requests().len(), core.retry_image_requests().len()), (2, 1));
@@ -240,7 +240,7 @@ fn an_older_lsn_is_served_until_the_page_images_are_newer() {
     assert_outputs(&mut core, "images@2 0..5 at 5 from 2");
     core.on_coalesced(lsn(9));
     ask(&mut core);
-    assert_outputs(&mut core, "images@2 0..9 at 9 from 0");
+    assert_outputs(&mut core, "images@2 0..9 at 9 from 2");
 }
 
 #[test]
@@ -282,4 +282,83 @@ fn a_tail_segment_ends_a_transfer_once_trimmed_to_its_target() {
         core.on_coalesced(lsn(shed));
         assert_eq!(core.page_transfer_progress().is_some(), goes_on, "{is_complete} {shed}");
     }
+}
+
+/// Returns a message from segment 3 with the pages of a range, as of a later position than `images_message`.
+fn later_images_message(first_page: u64, next_page: Option<u64>) -> Message {
+    let Message::TransferredPages(images) = images_message(first_page, next_page) else { unreachable!() };
+    Message::TransferredPages(TransferredPages {
+        read_point: lsn(70),
+        last_group_record_lsn: lsn(60),
+        ..images
+    })
+}
+
+#[test]
+fn a_transfer_accepts_later_pages_and_ends_at_its_first_position() {
+    // A donor either sends the requested pages as of a later position, or offers the first ones again.
+    for (first_page, expected) in [(1, "stage 8192, ask@2 0..2 at 70"), (0, "ask@2 0..1 at 70")] {
+        let mut core = segment();
+        core.on_message(OTHER_SENDER, images_message(0, Some(1)));
+        describe_outputs(&mut core);
+        core.on_message(OTHER_SENDER, later_images_message(first_page, Some(2)));
+        assert_outputs(&mut core, expected);
+        core.on_message(OTHER_SENDER, later_images_message(1 + first_page, None));
+        assert_outputs(&mut core, "stage 8192, commit 1: 30 at 40");
+    }
+}
+
+#[test]
+fn a_saved_transfer_is_resumed_only_if_its_pages_fit() {
+    // Each case has the saved `pg_tail`, `changed_after_lsn` and missing pages, and the response to an offer at 60.
+    let anew = "stage anew 8192, ask@2 0..1 at 70";
+    let cases = [
+        (30, 0, vec![20..50, 80..100], "ask@2 0..20 at 70"),
+        (61, 0, vec![20..50, 80..100], anew),
+        (30, 5, vec![20..50, 80..100], anew),
+        (30, 0, vec![20..50, 40..100], anew),
+        (30, 0, vec![20..50, 80..101], anew),
+        (30, 0, vec![], anew),
+    ];
+    for (pg_tail, changed_after, missing_pages, expected) in cases {
+        let mut core = segment();
+        let pg_tail = lsn(pg_tail);
+        let changed_after_lsn = lsn(changed_after);
+        core.set_saved_transfer(Some(SavedTransfer {
+            read_point: lsn(65),
+            pg_tail,
+            changed_after_lsn,
+            missing_pages,
+        }));
+        core.on_message(OTHER_SENDER, later_images_message(0, Some(1)));
+        assert_outputs(&mut core, expected);
+        if expected != anew {
+            core.on_message(OTHER_SENDER, later_images_message(20, Some(60)));
+            core.on_message(OTHER_SENDER, later_images_message(80, None));
+            assert_outputs(
+                &mut core,
+                "stage resumed 8192, ask@2 0..80 at 70, stage 8192, commit 1: 30 at 65",
+            );
+        }
+    }
+}
+
+#[test]
+fn any_number_of_records_wait_for_a_transfer_and_their_gaps_are_filled() {
+    let mut core = segment();
+    core.on_message(OTHER_SENDER, images_message(0, Some(1)));
+    let last = 2 * crate::links::MAX_WAITING_EXTENTS as u64;
+    let receive = |core: &mut SegmentCore, record: u64| {
+        let batch = super::consecutive_batch(record - 1, record, record);
+        core.on_append(WRITER, append_message(3, record - 1, Some(batch)));
+        complete_flush(core, u64::MAX);
+    };
+    (25..=last).filter(|record| *record != 100).for_each(|record| receive(&mut core, record));
+    let requested = |core: &SegmentCore| core.gap_request(address()).map(|ask| (ask.scl, ask.gap_end));
+    assert_eq!(requested(&core), Some((lsn(99), lsn(100))));
+    receive(&mut core, 100);
+    assert_eq!((requested(&core), core.scl()), (None, Lsn::ZERO));
+    core.on_message(OTHER_SENDER, images_message(1, None));
+    core.on_images_committed(ControlToken::new(1));
+    assert_eq!((core.scl(), core.status(REQUEST).coalesced_lsn), (lsn(last), lsn(30)));
 }

@@ -12,7 +12,7 @@ use crate::geometry::Membership;
 use crate::history::TruncationHistory;
 use crate::ids::{ControlToken, PersistToken, RequestId, SegmentId, SenderId, VolumeId};
 use crate::message::*;
-use crate::segment::{SegmentCore, SegmentOutput, SegmentStartLsns};
+use crate::segment::{ReceivedPages, SegmentCore, SegmentOutput, SegmentStartLsns, TransferStart};
 
 pub(super) const WRITER: SenderId = SenderId::new(1);
 pub(super) const OTHER_SENDER: SenderId = SenderId::new(2);
@@ -98,9 +98,14 @@ pub(super) fn describe_outputs(core: &mut SegmentCore) -> String {
                     "{separator}images@{to} {changed_after}..{pg_tail} at {read_point} from {first_page}"
                 )
             }
-            SegmentOutput::StageImages { is_first_of_transfer: is_first, images, .. } => {
+            SegmentOutput::StageImages(ReceivedPages { start, images, .. }) => {
                 let bytes: usize = images.iter().map(crate::StoredPage::len_bytes).sum();
-                write!(words, "{separator}stage {}{bytes}", if is_first { "anew " } else { "" })
+                let start = match start {
+                    Some(TransferStart::New) => "anew ",
+                    Some(TransferStart::Resumed(_)) => "resumed ",
+                    None => "",
+                };
+                write!(words, "{separator}stage {start}{bytes}")
             }
             SegmentOutput::CommitImages { token, start_lsns } => {
                 write!(

@@ -314,7 +314,7 @@ impl World {
                 SegmentOutput::ServeImages { reply_to, response } => {
                     self.send_images(at, Participant::from_sender_handle(reply_to), response)
                 }
-                SegmentOutput::StageImages { .. } => {
+                SegmentOutput::StageImages(_) => {
                     self.nodes[at].core.iter_mut().for_each(SegmentCore::on_images_staged);
                 }
                 SegmentOutput::CommitImages { token, start_lsns } => {

@@ -6,12 +6,7 @@ use crate::rng::Rng;
 use redoubt_protocol::NodeId;
 
 /// The number of chunks in a log that is so large that no simulated run has to recycle a chunk.
-pub(super) const LARGE_LOG_CHUNKS: u64 = 100;
-
-/// How many LSNs a writer may allocate beyond the durable ones when several nodes share a small log. The limit is low
-/// because that log must hold each node's copy of every record that is not durable yet. An embedded cluster limits
-/// their bytes for the same reason (`EmbeddedOptions::writer_options_for_log`).
-const SHARED_LOG_ALLOCATION_LIMIT: u64 = 60;
+const LARGE_LOG_CHUNKS: u64 = 100;
 
 /// The cluster and workload parameters that a seed chooses, apart from its faults.
 #[derive(Clone, Debug)]
@@ -26,6 +21,8 @@ pub struct WorldConfig {
     pub lsn_allocation_limit: u64,
     /// The number of chunks in each log.
     pub log_chunk_count: u64,
+    /// The number of full chunks above which a node coalesces.
+    pub coalesce_threshold_chunks: usize,
     /// The maximum number of padding bytes added to a page item.
     pub max_padding_bytes: usize,
     /// The mean interval between two MTRs.
@@ -56,26 +53,31 @@ impl WorldConfig {
             _ => vec![(0..copies).map(node).collect()],
         };
         let is_tight = plan.has_small_logs;
-        let shares_small_log = is_tight && (nodes_by_host.len() == 1 || nodes_by_host[0].len() > 1);
         let is_busy = is_tight && plan.strength(Fault::DiskFull) == 0;
-        WorldConfig {
+        let drawn = WorldConfig {
             nodes_by_host,
             group_count: rng.next_between(1 + u64::from(plan.is_scripted), 4) as u32,
             segment_pages: if plan.has_cold_pages { 64 } else { [3, 8, 16][rng.next_below(3)] },
-            lsn_allocation_limit: if plan.nodes_share_one_log {
-                SHARED_LOG_ALLOCATION_LIMIT
-            } else {
-                let drawn = [150, 600, 5000][rng.next_below(3)];
-                if shares_small_log { SHARED_LOG_ALLOCATION_LIMIT } else { drawn }
-            },
-            // A real log never has fewer than eight chunks. After a restart, four can be unavailable for the records
-            // above VDL: the reserve of two, the new chunk, and the one before it.
-            log_chunk_count: if is_tight { [8, 10, 12][rng.next_below(3)] } else { LARGE_LOG_CHUNKS },
+            lsn_allocation_limit: if plan.nodes_share_one_log { [60, 150, 600] } else { [150, 600, 5000] }
+                [rng.next_below(3)],
+            log_chunk_count: if is_tight { [5, 8, 12][rng.next_below(3)] } else { LARGE_LOG_CHUNKS },
+            coalesce_threshold_chunks: if is_tight { 1 } else { LARGE_LOG_CHUNKS as usize },
             max_padding_bytes: if is_busy { 3500 } else { [20, 400][rng.next_below(2)] },
             mtr_interval_us: if is_busy { 400 } else { [500, 1000, 3000][rng.next_below(3)] },
             flush_us: [100, 300, 1000][rng.next_below(3)] * plan.slowdown_factor,
             retained_read_points: [2, 6, 20][rng.next_below(3)],
             slow_segment_buffer_bytes: [2_000, 200_000, 64 << 20][rng.next_below(3)],
+        };
+        // These scripts compare durations with the time that a log lasts.
+        if plan.is_scripted && plan.has_long_outages {
+            return WorldConfig {
+                group_count: 2,
+                segment_pages: 256,
+                log_chunk_count: 7,
+                coalesce_threshold_chunks: 3,
+                ..drawn
+            };
         }
+        drawn
     }
 }

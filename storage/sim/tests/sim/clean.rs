@@ -166,6 +166,15 @@ fn a_host_with_a_full_log_starts_twice_in_a_row() {
     assert_eq!(run(2_002_425, &options, Trace::Off).failure, None);
 }
 
+#[test]
+fn segments_catch_up_after_outages_that_outlast_the_logs() {
+    for seed in 0..8 {
+        let options =
+            Options { has_long_outages: true, has_tail_segments: seed % 2 == 1, ..Options::default() };
+        assert_eq!(run(seed, &options, Trace::Off).failure, None, "seed {seed}");
+    }
+}
+
 /// In this seed three starts in quick succession use up the log's reserve while the disk is full.
 #[test]
 fn a_host_that_cannot_start_on_a_full_disk_starts_once_space_is_freed() {
@@ -187,17 +196,17 @@ fn a_page_store_stays_lost_across_a_kill_during_its_rebuild() {
     assert_eq!(run(6_002_916, &options, Trace::Off).failure, None);
 }
 
-/// These seeds put six nodes on one small log (the last seed two), without `nodes_share_one_log`. A higher LSN
-/// allocation limit would let records above VDL fill that log, and leave a recovery no space for its copies.
+/// These seeds put six nodes on one small log (the last seed two), without `nodes_share_one_log`. Records above
+/// VDL fill that log, and a recovery needs space for its copies.
 #[test]
-fn a_drawn_layout_with_a_shared_small_log_limits_the_writer() {
+fn a_shared_log_that_is_full_of_records_above_vdl_has_room_for_a_recovery() {
     for seed in [3_010_334, 3_012_468, 3_013_190, 9_005_446] {
         assert_eq!(run(seed, &Options::default(), Trace::Off).failure, None, "seed {seed}");
     }
 }
 
-/// In this seed the records above VDL lie in two chunks when the host restarts. A log of five chunks would have no room
-/// for the recovery's copies.
+/// In this seed the records above VDL lie in two chunks when the host restarts. Its log of five chunks must grow for the
+/// recovery's copies.
 #[test]
 fn a_small_log_has_room_for_a_recovery_after_a_restart() {
     let options = Options { has_cold_pages: true, has_page_discards: true, ..Options::default() };

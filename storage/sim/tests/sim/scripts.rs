@@ -74,6 +74,16 @@ fn nodes_catch_up_after_the_log_wraps_around() {
 }
 
 #[test]
+fn a_long_absence_stops_no_commit_and_copies_no_page() {
+    assert_eq!(first_failure(Script::LongAbsence, 0..6), None);
+}
+
+#[test]
+fn a_slow_refill_ends_although_donor_and_receiver_are_killed() {
+    assert_eq!(first_failure(Script::SlowRefill, 0..6), None);
+}
+
+#[test]
 fn stalled_transfers_resume_in_an_embedded_cluster() {
     for script in Script::EMBEDDED_SCRIPTS {
         assert_eq!(first_failure(script, 0..6), None);

@@ -1,0 +1,141 @@
+//! Restores the state machines of a shard's segments at startup, from their saved states and the records in the log.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use redoubt_io::Storage;
+use redoubt_page::Lsn;
+use redoubt_protocol::{NodeId, RecordBatch, SegmentCore, SegmentId, SegmentStartLsns, SharedBytes};
+
+use super::Node;
+use super::recovery::RecoveredNode;
+use crate::error::ShardError;
+use crate::log::batch_directory::decode_batches;
+use crate::log::block::BlockKind;
+use crate::log::open::ScannedChunk;
+use crate::log::position::LogGeneration;
+use crate::log::ring::Log;
+
+/// The segments of one node while they are being restored.
+type RestoringSegments = BTreeMap<SegmentId, RestoringSegment>;
+
+/// Restores the segments of all nodes. Besides the chunks in `scanned`, this reads the parts of indexed chunks that have
+/// records above a segment's restore point. Those are read one at a time, because a segment that is receiving pages may
+/// have any number of them. The ones with damaged copies are added to `scanned`.
+pub(super) async fn restore_segments<S: Storage>(
+    log: &Log<S>,
+    scanned: &mut Vec<ScannedChunk>,
+    nodes: &[Node<S>],
+    recovered: &[RecoveredNode],
+) -> Result<(), ShardError> {
+    let mut restoring: Vec<RestoringSegments> = nodes
+        .iter()
+        .zip(recovered)
+        .map(|(node, recovered)| segments_at_restore_points(node, recovered))
+        .collect();
+    let restore_points = restore_points_by_chunk(log, &restoring);
+    for chunk in log.chunks() {
+        let mut restore = |chunk: &ScannedChunk| {
+            for (slot, (node, segments)) in nodes.iter().zip(&mut restoring).enumerate() {
+                restore_records(segments, chunk, node.id, slot);
+            }
+        };
+        match scanned.binary_search_by_key(&chunk.generation, |other| other.generation) {
+            Ok(at) => restore(&scanned[at]),
+            Err(at) => {
+                let Some(above) = restore_points.get(&chunk.generation) else { continue };
+                let part = log.rescan_above_lsn(&chunk, *above).await?;
+                restore(&part);
+                if part.scan.blocks.iter().any(|block| block.has_damaged_copies) {
+                    scanned.insert(at, part);
+                }
+            }
+        }
+    }
+    for (node, segments) in nodes.iter().zip(restoring) {
+        let store = Rc::clone(&node.store.borrow());
+        for (segment, RestoringSegment { mut core, applied_lsn, is_valid }) in segments {
+            core.on_coalesced(applied_lsn.min(core.max_coalescible_lsn()));
+            core.set_undamaged(is_valid);
+            core.set_log_only(store.is_log_only(segment));
+            core.set_saved_transfer(store.saved_transfer(segment));
+            while core.poll_output().is_some() {}
+            node.insert_segment(core);
+        }
+    }
+    Ok(())
+}
+
+fn segments_at_restore_points<S: Storage>(node: &Node<S>, recovered: &RecoveredNode) -> RestoringSegments {
+    let mut segments = RestoringSegments::new();
+    for (segment, state) in &recovered.state.segments {
+        let applied_lsn = node.store.borrow().applied_lsn(*segment);
+        let point = advance_start_lsns_to_applied(state.start_lsns, applied_lsn);
+        let core = SegmentCore::restore(state.control.clone(), point);
+        segments
+            .insert(*segment, RestoringSegment { core, applied_lsn, is_valid: !recovered.has_corruption });
+    }
+    segments
+}
+
+/// Returns, for each chunk with records above a segment's restore point, the lowest such restore point.
+fn restore_points_by_chunk<S: Storage>(
+    log: &Log<S>,
+    nodes: &[RestoringSegments],
+) -> BTreeMap<LogGeneration, Lsn> {
+    let mut points = BTreeMap::new();
+    for RestoringSegment { core, .. } in nodes.iter().flat_map(RestoringSegments::values) {
+        for chunk in log.chunks_overlapping(core.control_state().address.pg, core.scl(), Lsn::MAX) {
+            let lowest = points.entry(chunk.generation).or_insert(core.scl());
+            *lowest = core.scl().min(*lowest);
+        }
+    }
+    points
+}
+
+/// A segment's state machine while its records are being restored from the log.
+struct RestoringSegment {
+    core: SegmentCore,
+    /// The LSN up to which the segment's records are in page images.
+    applied_lsn: Lsn,
+    /// Whether everything read so far was valid.
+    is_valid: bool,
+}
+
+/// Adjusts a segment's saved LSNs to the page store's applied LSN (up to which its images include all records), which
+/// may have advanced since those LSNs were saved.
+fn advance_start_lsns_to_applied(point: SegmentStartLsns, applied: Lsn) -> SegmentStartLsns {
+    if applied <= point.complete_lsn {
+        // Only a store that was lost can have an applied LSN below the collected one.
+        return SegmentStartLsns { coalesced_lsn: applied, gc_lsn: point.gc_lsn.min(applied), ..point };
+    }
+    SegmentStartLsns {
+        complete_lsn: applied,
+        persisted_vdl: point.persisted_vdl.max(applied),
+        pg_tail: point.pg_tail.max(applied),
+        coalesced_lsn: applied,
+        // The images may have come from a page transfer, in which case no older page versions exist.
+        gc_lsn: applied,
+        ..point
+    }
+}
+
+/// Feeds one storage node's records from a log chunk to the state machines of the node's segments, in log order.
+fn restore_records(cores: &mut RestoringSegments, chunk: &ScannedChunk, node: NodeId, slot: usize) {
+    for block in chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::Records) {
+        let contents = block.contents(&chunk.bytes).unwrap_or_default();
+        let Some(parts) = decode_batches(&block.header, &contents) else {
+            cores.values_mut().for_each(|restoring| restoring.is_valid = false);
+            continue;
+        };
+        for part in parts {
+            let Some(RestoringSegment { core, is_valid, .. }) = cores.get_mut(&part.segments[slot]) else {
+                continue;
+            };
+            let records = Some(&contents[part.record_range]).filter(|records| !records.is_empty());
+            let batch =
+                records.map(|records| RecordBatch::parse(SharedBytes::from(records.to_vec()))).transpose();
+            *is_valid &= batch.is_ok_and(|batch| core.restore_batch(batch.as_ref(), part.positions).is_ok());
+        }
+    }
+}

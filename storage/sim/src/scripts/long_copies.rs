@@ -1,0 +1,87 @@
+//! Scripted scenarios in which an absence or a copy lasts several times as long as the log, while the writer continues.
+
+use redoubt_page::PageId;
+
+use super::UP_TO_DATE_HOSTS;
+use crate::world::World;
+
+/// How long the workload of these scripts takes to fill one of their logs.
+const LOG_DURATION_US: u64 = 500_000;
+/// The longest time for which a commit may wait while a write quorum is up.
+const COMMIT_DEADLINE_US: u64 = 150_000;
+/// How long a link takes for each message of pages.
+const PAGE_MESSAGE_US: u64 = 60_000;
+
+impl World {
+    /// Keeps a full segment away for five logs, in every second seed with the tail of its zone. Commits must continue,
+    /// and no tail may fetch pages.
+    pub(super) fn run_long_absence_script(&mut self) {
+        let full = UP_TO_DATE_HOSTS[0];
+        let away = [full, full + UP_TO_DATE_HOSTS.len()];
+        let away = &away[..1 + self.fault_rng.next_below(2)];
+        self.network.page_message_us = PAGE_MESSAGE_US;
+        self.expect_commits_for(LOG_DURATION_US);
+        away.iter().for_each(|host| self.kill_host(*host));
+        self.expect_commits_for(5 * LOG_DURATION_US);
+        for host in 0..self.host_states.len() {
+            assert_eq!(self.pages_received_by(host), 0, "host {host} fetches pages while another is away");
+        }
+        assert!(self.total_chunks_set_aside() > 0, "the absence is shorter than the logs");
+        away.iter().for_each(|host| self.start_host(*host));
+        self.expect_commits_until("the logs do not shrink", |world| world.total_chunks_set_aside() == 0);
+    }
+
+    /// Empties a host, and kills it and a donor once while it is refilled. The refill must end, and must not fetch many
+    /// pages twice.
+    pub(super) fn run_slow_refill_script(&mut self) {
+        let [emptied, donor, _] = UP_TO_DATE_HOSTS;
+        let page_count = u64::from(self.config.group_count) * self.config.segment_pages;
+        self.change_every_page(page_count);
+        self.expect_commits_for(2 * LOG_DURATION_US);
+        self.network.page_message_us = PAGE_MESSAGE_US;
+        self.wipe_disk(emptied);
+        let began_us = self.now_us;
+        let mut received_before_kill = 0;
+        for (thirds, killed) in [(1, donor), (2, emptied)] {
+            let is_far_enough = |world: &World| 3 * world.pages_received_by(emptied) >= thirds * page_count;
+            self.expect_commits_until("the refill makes no progress", is_far_enough);
+            received_before_kill = self.pages_received_by(emptied);
+            self.kill_host_temporarily(killed, 5_000, "host killed");
+        }
+        self.run_for_duration(10_000);
+        self.expect_commits_until("the refill does not end", |world| world.is_repaired(emptied));
+        let received = received_before_kill + self.pages_received_by(emptied);
+        assert!(5 * received <= 6 * page_count, "the refill fetches {received} of {page_count} pages");
+        assert!(self.now_us - began_us > 3 * LOG_DURATION_US, "the refill is too quick to test anything");
+    }
+
+    fn change_every_page(&mut self, page_count: u64) {
+        let at = self.computes.len() - 1;
+        for page in (0..page_count).map(PageId::new) {
+            while !self.computes[at].append_mtr(&[page], 10, &mut self.ground_truth) {
+                self.run_for_duration(1_000);
+            }
+        }
+    }
+
+    fn pages_received_by(&self, host: usize) -> u64 {
+        self.host_states[host].host.counters().peer_images_received
+    }
+
+    fn total_chunks_set_aside(&self) -> u64 {
+        self.host_states.iter().map(|place| place.host.counters().chunks_set_aside).sum()
+    }
+
+    fn expect_commits_for(&mut self, duration_us: u64) {
+        let end_us = self.now_us + duration_us;
+        self.expect_commits_until("time passes", |world| world.now_us >= end_us);
+    }
+
+    fn expect_commits_until(&mut self, failure: &str, is_done: impl Fn(&World) -> bool) {
+        let deadline_us = self.now_us + 40 * LOG_DURATION_US;
+        while !is_done(self) {
+            assert!(self.now_us < deadline_us, "{failure}");
+            self.expect_commit(COMMIT_DEADLINE_US);
+        }
+    }
+}
