@@ -61,8 +61,9 @@ fn an_absent_full_segment_costs_records_and_no_pages() {
     let received_pages = |server: &Server| node_counters(server, "peer_images").iter().sum::<u64>();
     kill_with_sigkill(&dir, "node-5");
     let received_before = received_pages(&server);
-    // Each log holds eight chunks.
-    run_load_until(&server, "chunks_in_use", |nodes| nodes.iter().filter(|chunks| **chunks > 9).count() == 3);
+    run_load_until(&server, "chunks_set_aside", |nodes| {
+        nodes.iter().filter(|chunks| **chunks > 0).count() == 3
+    });
     assert_eq!(received_pages(&server), received_before);
     let status = Command::new(redoubt_binary()).args(["status", "-D"]).arg(&dir).output().expect("it runs");
     let warnings = String::from_utf8_lossy(&status.stdout);
@@ -76,7 +77,7 @@ fn tail_segments_keep_the_records_of_unavailable_full_segments() {
     let dir = scratch_dir("tails").join("data");
     let server = start_with_trimmed_tails(&dir);
     ["node-1", "node-3"].iter().for_each(|node| kill_with_sigkill(&dir, node));
-    run_load_until(&server, "chunks_in_use", |nodes| nodes.iter().filter(|chunks| **chunks > 4).count() >= 3);
+    run_load_until(&server, "chunks_in_use", |nodes| nodes.iter().filter(|chunks| **chunks > 3).count() >= 3);
     let digest = "SELECT count(*), sum(hashtext(v)) FROM t";
     let expected = server.psql(digest);
     // Everything written since then now exists only in the tail segments.

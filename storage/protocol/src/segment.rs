@@ -170,6 +170,9 @@ impl SegmentCore {
         }
         self.record_links.advance_scl(false);
         self.update_persisted_positions(positions);
+        if !self.record_links.has_room_for_extent() {
+            self.merge_records_above_gap();
+        }
         self.received_positions = self.persisted_positions;
         self.assert_lsn_order();
         Ok(taken)

@@ -101,7 +101,10 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         None => FaultPlan::from_seed(seed, &options.disabled_faults),
     };
     if options.has_tail_segments
-        || matches!(options.script, Some(Script::FullSegmentsDown | Script::LongAbsence))
+        || matches!(
+            options.script,
+            Some(Script::FullSegmentsDown | Script::LongAbsence | Script::WrongBitInSubstitute)
+        )
     {
         (plan.has_tail_segments, plan.nodes_share_one_log) = (true, false);
     }
@@ -114,7 +117,10 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     }
     plan.has_page_discards = options.has_page_discards;
     plan.has_cold_pages = options.has_cold_pages;
-    plan.has_long_outages |= matches!(options.script, Some(Script::LongAbsence | Script::SlowRefill));
+    plan.has_long_outages |= matches!(
+        options.script,
+        Some(Script::LongAbsence | Script::SlowRefill | Script::WrongBitInSubstitute)
+    );
     if plan.has_long_outages || options.script == Some(Script::NodesDownWhileLogsWrap) {
         (plan.has_cold_pages, plan.has_small_logs) = (true, true);
     }

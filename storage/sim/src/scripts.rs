@@ -73,6 +73,8 @@ pub enum Script {
     /// An emptied node is refilled over links so slow that the logs wrap around several times. It and a donor are
     /// killed meanwhile.
     SlowRefill,
+    /// A tail fetches all pages while a full segment is away, and one bit changes in a leaf that lists some of them.
+    WrongBitInSubstitute,
 }
 
 impl Script {
@@ -98,6 +100,7 @@ impl Script {
         Script::PageFilesLost,
         Script::LongAbsence,
         Script::SlowRefill,
+        Script::WrongBitInSubstitute,
     ];
 
     /// The scripts that damage page stores.
@@ -140,6 +143,7 @@ impl Script {
             Script::PageFilesLost => "page-files-lost",
             Script::LongAbsence => "long-absence",
             Script::SlowRefill => "slow-refill",
+            Script::WrongBitInSubstitute => "wrong-bit-in-substitute",
         }
     }
 }
@@ -186,6 +190,7 @@ impl World {
             Script::PageFilesLost => self.lose_page_files(),
             Script::LongAbsence => self.run_long_absence_script(),
             Script::SlowRefill => self.run_slow_refill_script(),
+            Script::WrongBitInSubstitute => self.run_damaged_substitute_script(),
         }
     }
 

@@ -217,8 +217,7 @@ impl<S: Storage> Shard<S> {
         if full > self.coalesce_threshold_in_chunks() || full > 0 && self.writes.is_waiting_for_space() {
             return Some(CoalesceReason::LogPressure);
         }
-        // Other users of this disk may need the space. This does not make a tail segment act as a full one, which would
-        // take more space.
+        // Other users of this disk may need the space.
         if full > 0 && self.disk_space.is_low() {
             return Some(CoalesceReason::Opportunistic(usize::MAX));
         }
@@ -278,7 +277,9 @@ impl<S: Storage> Shard<S> {
         if limits.is_err() {
             self.set_held_chunks_aside();
         }
-        if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && self.is_log_full() {
+        // Closing the gap needs space too, for records or for a peer's pages.
+        let is_disk_full = || self.is_log_full() || self.disk_space.is_store_full();
+        if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && is_disk_full() {
             self.drop_out_of_order_records();
             let is_finished = Some(chunk.generation) < self.writes.partial_batch_generation();
             limits = self.coalescible_lsns_by_group(
@@ -298,8 +299,9 @@ impl<S: Storage> Shard<S> {
                 return Ok(false);
             }
             Err(CoalesceBlocker::PinnedByTransfer) => {
-                // A neighbour that ends its transfer behind the shard's images needs another one, so its pin stays.
-                if self.nodes.len() == 1 || self.is_log_full() {
+                // The pin stays while the log has room, because a receiver of release 0.6.0 starts over without it. So does
+                // a neighbour that ends its transfer behind the shard's images.
+                if self.nodes.len() == 1 && self.log.set_aside_chunk_count() > 0 || self.is_log_full() {
                     self.handle_catch_up_event(CatchUpEvent::SpaceNeeded);
                 }
                 self.coalesce_state.is_blocked.set(true);

@@ -284,8 +284,8 @@ impl<S: Storage> Shard<S> {
         Ok(pages)
     }
 
-    /// Each transfer to a peer sends pages as of a fixed LSN. Returns the lowest such LSN among a protection group's
-    /// transfers. The group's page images must stay at or below it.
+    /// Returns the lowest LSN that one of a protection group's transfers to peers has
+    /// pinned. The group's page images must stay at or below it.
     pub(super) fn min_transfer_lsn(&self, pg: PgId) -> Option<Lsn> {
         self.catch_up.borrow().min_transfer_lsn(pg)
     }

@@ -138,8 +138,11 @@ impl<S: Storage> Shard<S> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let count = updates.len() as u64;
         match store.stage_updates(&mut staged, &updates).await {
-            Ok(()) => {}
-            Err(StoreError::Full) => return self.abort_transfer(slot, segment, Some(staged)),
+            Ok(()) => self.disk_space.set_store_full(false),
+            Err(StoreError::Full) => {
+                self.disk_space.set_store_full(true);
+                return self.abort_transfer(slot, segment, Some(staged));
+            }
             Err(error) => return Err(error.into()),
         }
         self.update_counters(|counters| counters.peer_images_received += count);
@@ -190,7 +193,10 @@ impl<S: Storage> Shard<S> {
         rows.push((segment, linked.max(store.applied_lsn(segment))));
         match store.commit_staged(staged, &rows).await {
             Ok(()) => self.load_saved_transfer(slot, segment),
-            Err(StoreError::Full) => return self.abort_transfer(slot, segment, None),
+            Err(StoreError::Full) => {
+                self.disk_space.set_store_full(true);
+                return self.abort_transfer(slot, segment, None);
+            }
             Err(StoreError::Lost(_)) => {
                 self.mark_page_store_lost(slot);
                 return self.abort_transfer(slot, segment, None);

@@ -55,7 +55,7 @@ impl<S: Storage> Shard<S> {
         saved_segments.iter().chain(&obsolete).for_each(|segment| self.load_saved_transfer(0, *segment));
         match committed {
             Ok(()) => return Ok(()),
-            Err(StoreError::Full) => {}
+            Err(StoreError::Full) => self.disk_space.set_store_full(true),
             Err(StoreError::Lost(_)) => self.mark_page_store_lost(0),
             Err(error) => return Err(error.into()),
         }

@@ -78,7 +78,12 @@ impl<S: Storage> Shard<S> {
         let mut unneeded = store.unknown_pages().clone();
         for node in &self.nodes {
             let segments = node.segments.borrow();
-            let storing = segments.values().filter(|core| self.nodes.len() > 1 || !core.is_log_only());
+            // A log-only tail that has saved some pages of a transfer will serve them once it has all.
+            let has_transfer =
+                |core: &SegmentCore| store.saved_transfer(core.control_state().address.segment).is_some();
+            let storing = segments
+                .values()
+                .filter(|core| self.nodes.len() > 1 || !core.is_log_only() || has_transfer(core));
             storing.for_each(|core| unneeded.remove(core.control_state().page_range()));
         }
         if unneeded.is_empty() {

@@ -324,8 +324,7 @@ impl<S: Storage> Shard<S> {
                 self.writes.pending_writes.borrow_mut().discard(node_slot, address.segment, token);
             }
             SegmentOutput::TruncationHistoryInstalled { .. } => {
-                // Durable images never pass the persisted VDL, below which nothing is ever truncated, but cached pages
-                // may have.
+                // Durable images never pass a VDL, below which nothing is ever truncated, but cached pages may have.
                 self.reads.clear_page_cache();
                 self.background_loop_wakeup.set();
             }

@@ -237,17 +237,32 @@ fn a_held_log_grows_beyond_its_size_and_shrinks_again() {
     }
 }
 
-/// The peer of a node that is alone in its shard continues with later pages, so its transfer holds no chunk.
+/// The peer of a node that is alone in its shard continues with later pages, so its transfer does not make the log grow.
 #[test]
-fn a_transfer_to_another_shard_does_not_hold_the_log() {
+fn a_transfer_to_another_shard_does_not_grow_the_log() {
     let mut nodes = ShardHarness::with_local_nodes(12, 1);
     (0..3).for_each(|page| nodes.append_record(page, LONG_ITEM_BYTES, &[0], true));
     nodes.begin_transfer(0, 1);
-    for n in 0..1500 {
+    for n in 0..4000 {
         nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true);
-        assert!(nodes.counters().chunks_in_use <= 3, "{:?}", nodes.counters());
+        assert!(nodes.counters().chunks_in_use <= 12, "{:?}", nodes.counters());
     }
     assert!(nodes.counters().chunks_recycled > 0);
+}
+
+/// The records that wait for a transfer must make way for its pages, even if no new record is waiting for space.
+#[test]
+fn a_transfer_ends_although_later_records_have_filled_the_disk() {
+    let mut nodes = ShardHarness::with_local_nodes(6, 1);
+    (0..3).for_each(|page| nodes.append_record(page, LONG_ITEM_BYTES, &[], true));
+    let (pages, last_lsn) = (nodes.transfer_of_all_pages(0), nodes.last_lsn);
+    (0..2500).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
+    nodes.storage.set_capacity_bytes(Some(nodes.storage.used_bytes()));
+    for second in 1..10 {
+        nodes.send(pages.clone());
+        nodes.tick(second);
+    }
+    assert_eq!(nodes.scl(0), last_lsn, "{:?}", nodes.counters());
 }
 
 /// The newest chunk's first write may be torn. An index on that chunk would make the tear look like corruption.

@@ -210,7 +210,35 @@ impl ShardHarness {
         }
     }
 
-    fn send(&mut self, message: Message) {
+    /// Advances the shard's clock to this many seconds after its start.
+    pub fn tick(&mut self, second: u64) {
+        self.handle.tick(Duration::from_secs(second), Duration::default);
+        self.run_until_idle();
+    }
+
+    /// Returns a message in which a peer sends a node the writer's version of all pages.
+    pub fn transfer_of_all_pages(&self, node: usize) -> Message {
+        let mut bytes = Vec::new();
+        for (id, mut page) in self.pages.clone() {
+            page.set_checksum(id);
+            bytes.extend_from_slice(page.bytes());
+        }
+        Message::TransferredPages(TransferredPages {
+            to: address(node),
+            from: address(node + 1).segment,
+            epochs: Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) },
+            source: GapFillSender::Peer,
+            read_point: self.last_lsn,
+            last_group_record_lsn: self.last_lsn,
+            changed_after_lsn: Lsn::ZERO,
+            first_page: PageId::new(0),
+            next_page: None,
+            images: PageImages::FullImages(bytes.into()),
+        })
+    }
+
+    /// Sends the shard a message from the writer.
+    pub fn send(&mut self, message: Message) {
         self.handle.send(WRITER, message);
         self.run_until_idle();
     }
@@ -502,8 +530,7 @@ fn a_segment_whose_transfer_timed_out_asks_its_neighbours_again() {
     nodes.write_history(&all_nodes());
     nodes.append_record(0, 100, &all_nodes()[1..], false);
     for second in 1..=12 {
-        nodes.handle.tick(Duration::from_secs(second), Duration::default);
-        nodes.run_until_idle();
+        nodes.tick(second);
     }
     nodes.check_page(0, 0);
 }
@@ -513,7 +540,6 @@ fn a_request_for_pages_is_retried_without_gossip() {
     let mut nodes = harness_with_stalled_transfer();
     let asked = nodes.responses.clone();
     assert!(matches!(asked[..], [Message::ImageRequest(_)]), "{asked:?}");
-    nodes.handle.tick(Duration::from_secs(2), Duration::default);
-    nodes.run_until_idle();
+    nodes.tick(2);
     assert_eq!(nodes.responses, asked);
 }

@@ -121,6 +121,14 @@ impl SegmentCore {
             PageTransferAction::SendDuePageRequests => self.request_next_images(),
             PageTransferAction::Stage { pages, start, progress, is_last } => {
                 let max_lsn = message.last_group_record_lsn;
+                // The segment can pass its pages on only as of a VDL that none of them exceeds.
+                if message.source == GapFillSender::Peer
+                    && message.read_point > progress.read_point.max(self.received_positions.vdl)
+                {
+                    self.received_positions.volume_epoch = message.epochs.volume;
+                    self.receive_vdl(message.read_point, max_lsn);
+                    self.persist_positions_only(from);
+                }
                 self.queue_output(SegmentOutput::StageImages(ReceivedPages {
                     start,
                     pages,

@@ -137,10 +137,15 @@ impl SegmentCore {
             self.persisted_positions.pg_tail =
                 self.durable_control.history.clamp_to_untruncated(positions.pg_tail);
             self.record_links.on_vdl_persisted(vdl);
-            // During a recovery, the segment may have a VDL before it has the history that truncates records below it.
-            if self.has_gap() && self.durable_control.history.epoch() == self.newest_control.volume_epoch {
-                self.record_links.merge_extents_below_vdl();
-            }
+            self.merge_records_above_gap();
+        }
+    }
+
+    #[inline]
+    pub(super) fn merge_records_above_gap(&mut self) {
+        // During a recovery, the segment may have a VDL before it has the history that truncates records below it.
+        if self.has_gap() && self.durable_control.history.epoch() == self.newest_control.volume_epoch {
+            self.record_links.merge_extents_below_vdl();
         }
     }
 

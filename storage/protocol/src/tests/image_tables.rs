@@ -297,14 +297,17 @@ fn later_images_message(first_page: u64, next_page: Option<u64>) -> Message {
 #[test]
 fn a_transfer_accepts_later_pages_and_ends_at_its_first_position() {
     // A donor either sends the requested pages as of a later position, or offers the first ones again.
-    for (first_page, expected) in [(1, "stage 8192, ask@2 0..2 at 70"), (0, "ask@2 0..1 at 70")] {
+    for (first_page, expected) in [
+        (1, ["log 1: VDL 70, stage 8192, ask@2 0..2 at 70", ""]),
+        (0, ["ask@2 0..1 at 70", "log 1: VDL 70, "]),
+    ] {
         let mut core = segment();
         core.on_message(OTHER_SENDER, images_message(0, Some(1)));
         describe_outputs(&mut core);
         core.on_message(OTHER_SENDER, later_images_message(first_page, Some(2)));
-        assert_outputs(&mut core, expected);
+        assert_outputs(&mut core, expected[0]);
         core.on_message(OTHER_SENDER, later_images_message(1 + first_page, None));
-        assert_outputs(&mut core, "stage 8192, commit 1: 30 at 40");
+        assert_outputs(&mut core, &[expected[1], "stage 8192, commit 1: 30 at 40"].concat());
     }
 }
 
@@ -337,7 +340,7 @@ fn a_saved_transfer_is_resumed_only_if_its_pages_fit() {
             core.on_message(OTHER_SENDER, later_images_message(80, None));
             assert_outputs(
                 &mut core,
-                "stage resumed 8192, ask@2 0..80 at 70, stage 8192, commit 1: 30 at 65",
+                "log 1: VDL 70, stage resumed 8192, ask@2 0..80 at 70, stage 8192, commit 1: 30 at 65",
             );
         }
     }
@@ -361,4 +364,18 @@ fn any_number_of_records_wait_for_a_transfer_and_their_gaps_are_filled() {
     core.on_message(OTHER_SENDER, images_message(1, None));
     core.on_images_committed(ControlToken::new(1));
     assert_eq!((core.scl(), core.status(REQUEST).coalesced_lsn), (lsn(last), lsn(30)));
+}
+
+#[test]
+fn a_restart_merges_the_records_that_wait_for_a_transfer() {
+    let last = 2 * crate::links::MAX_WAITING_EXTENTS as u64;
+    let point =
+        SegmentStartLsns { persisted_vdl: lsn(last), pg_tail: lsn(last), ..SegmentStartLsns::default() };
+    let mut core = SegmentCore::restore(segment().control_state().clone(), point);
+    for record in 25..=last {
+        let batch = super::consecutive_batch(record - 1, record, record);
+        core.restore_batch(Some(&batch), core.persisted_positions()).expect("the records are linked");
+    }
+    append(&mut core, last, last + 1, last + 1);
+    assert_outputs(&mut core, &alloc::format!("log {}: {next}..{next}", last - 23, next = last + 1));
 }

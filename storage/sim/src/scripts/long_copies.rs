@@ -1,8 +1,10 @@
 //! Scripted scenarios in which an absence or a copy lasts several times as long as the log, while the writer continues.
 
+use redoubt_node::pages::damage::Structure;
 use redoubt_page::PageId;
 
 use super::UP_TO_DATE_HOSTS;
+use crate::party::Endpoint;
 use crate::world::World;
 
 /// How long the workload of these scripts takes to fill one of their logs.
@@ -53,6 +55,41 @@ impl World {
         let received = received_before_kill + self.pages_received_by(emptied);
         assert!(5 * received <= 6 * page_count, "the refill fetches {received} of {page_count} pages");
         assert!(self.now_us - began_us > 3 * LOG_DURATION_US, "the refill is too quick to test anything");
+    }
+
+    /// Makes a tail miss records that its peers then drop, while a full segment is away. The tail must fetch all pages. It
+    /// loses some that it has saved, and must not serve them as if they had never been written.
+    pub(super) fn run_damaged_substitute_script(&mut self) {
+        let full = UP_TO_DATE_HOSTS[0];
+        let tail = full + UP_TO_DATE_HOSTS.len();
+        let page_count = u64::from(self.config.group_count) * self.config.segment_pages;
+        self.change_every_page(page_count);
+        self.expect_commits_for(LOG_DURATION_US);
+        self.kill_host(tail);
+        self.expect_commits_for(2 * LOG_DURATION_US);
+        self.kill_host(full);
+        self.network.page_message_us = PAGE_MESSAGE_US / 6;
+        self.start_host(tail);
+        self.expect_commits_until("the tail fetches no pages", |world| {
+            2 * world.pages_received_by(tail) >= page_count
+        });
+        self.kill_host_temporarily(tail, 5_000, "host killed");
+        self.flip_bit(tail, Some(Structure::Leaf));
+        self.config.mtr_interval_us *= 20;
+        self.expect_commits_for(4 * LOG_DURATION_US);
+        let at = self.computes.len() - 1;
+        let epoch = self.computes[at].epoch;
+        let vdl = self.computes[at].writer.as_ref().expect("it has just committed").vdl();
+        let compared_before = self.coverage.event_count("page read and compared");
+        for to in self.segments_on_host(tail) {
+            for page in self.geometry.page_range_of_group(to.pg).map(PageId::new) {
+                let read = self.computes[at].build_read_request_at(to, page, vdl).expect("it is open");
+                self.send(Endpoint::Compute(epoch), Endpoint::Host(tail), read);
+            }
+        }
+        self.run_for_duration(20_000);
+        let compared = self.coverage.event_count("page read and compared") - compared_before;
+        assert!(2 * compared > page_count, "the tail serves only {compared} pages");
     }
 
     fn change_every_page(&mut self, page_count: u64) {

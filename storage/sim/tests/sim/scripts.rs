@@ -84,6 +84,11 @@ fn a_slow_refill_ends_although_donor_and_receiver_are_killed() {
 }
 
 #[test]
+fn a_substitute_does_not_forget_the_pages_that_it_has_lost() {
+    assert_eq!(first_failure(Script::WrongBitInSubstitute, 0..6), None);
+}
+
+#[test]
 fn stalled_transfers_resume_in_an_embedded_cluster() {
     for script in Script::EMBEDDED_SCRIPTS {
         assert_eq!(first_failure(script, 0..6), None);
