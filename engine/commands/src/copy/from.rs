@@ -100,9 +100,7 @@ pub(super) fn copy_from(
     rows.defaults = defaults.transpose()?;
     let mut audit = tx.audit_plan(&plan, None, BoundParams::default())?;
     let freezes = rows.options.freeze;
-    if freezes {
-        check_may_freeze(&scope, &target)?;
-    }
+    freezes.then(|| check_may_freeze(&scope, &target)).transpose()?;
     let feed = BulkInsert::new(plan.clone(), target.column_positions.clone())?.with_freeze(freezes);
     if feed.accepts_heap_tuples() {
         rows.tuple_builder =
