@@ -1,4 +1,7 @@
 redoubt start -D data
+# \password would wait for a terminal.
+example 'psql -h 127.0.0.1' '\password' '\conninfo'
+example 'sudo psql' 'sudo ' '' '\password' '\conninfo'
 sql 'CREATE USER app'
 sql 'CREATE DATABASE app'
 redoubt stop -D data
