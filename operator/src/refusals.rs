@@ -34,7 +34,10 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
             "has the method trust, which is not allowed",
         )?;
         // A sidecar or a forwarded port can deliver any client from the loopback address.
-        refuse(words.iter().skip(4).any(|word| *word == "owner"), "has the method owner, which is not allowed")?;
+        refuse(
+            words.iter().skip(4).any(|word| *word == "owner"),
+            "has the method owner, which is not allowed",
+        )?;
         refuse(words.iter().any(|word| word.starts_with('@')), "must not read a file with @")?;
         refuse(words[0] == "hostssl" && spec.tls_secret.is_none(), "needs tlsSecret")?;
     }
