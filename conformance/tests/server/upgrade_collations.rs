@@ -186,3 +186,17 @@ fn a_database_with_data_keeps_its_stemmers() {
     check("filled", of_15);
     check("fresh", "'thaïlandais':1|'add':1");
 }
+
+#[test]
+fn a_label_does_not_widen_an_existing_membership() {
+    let port = redoubt_conformance::unused_port();
+    let server = Server::start_with(&scratch_dir("label").join("data"), port, &["--postgres-version", "18"]);
+    server.psql(
+        "CREATE ROLE payroll; CREATE ROLE manager CREATEROLE; SET ROLE manager; CREATE ROLE clerk; RESET ROLE;
+        GRANT payroll TO clerk WITH INHERIT FALSE, SET FALSE; SET ROLE manager;
+        SECURITY LABEL FOR redoubt ON ROLE clerk IS E'INHERIT TRUE IN payroll\\nSET TRUE IN payroll'",
+    );
+    server.psql("GRANT payroll TO clerk");
+    let options = "SELECT inherit_option, set_option FROM pg_auth_members WHERE roleid = 'payroll'::regrole";
+    assert_eq!(server.psql(options), "f|f");
+}

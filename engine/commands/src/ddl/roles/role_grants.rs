@@ -196,13 +196,6 @@ fn store_membership(
     lock_role(tx, grantor, LockMode::AccessShare)?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
-    // A dump of version 15 has the options in the member's label.
-    for (option, value) in
-        [(MembershipOption::Inherit, &mut terms.inherit), (MembershipOption::Set, &mut terms.set)]
-    {
-        *value = value.or(ddl.labeled_option(roleid, member, option)?);
-        ddl.label_option(roleid, member, option, None)?;
-    }
     let inherit_option = tx.role_row(&scope, member)?.rolinherit;
     let new = PgAuthMembers {
         oid: 0,
@@ -218,6 +211,16 @@ fn store_membership(
         .probe(AUTH_MEMBERS_ROLE, &[roleid, member, grantor].map(Datum::Oid))?
         .pop()
         .unwrap_or(new);
+    // A dump of version 15 has the options in the member's label. Whoever administers the member may write that label,
+    // so it must not widen a grant that exists.
+    for (option, value) in
+        [(MembershipOption::Inherit, &mut terms.inherit), (MembershipOption::Set, &mut terms.set)]
+    {
+        if row.oid == 0 {
+            *value = value.or(ddl.labeled_option(roleid, member, option)?);
+        }
+        ddl.label_option(roleid, member, option, None)?;
+    }
     if terms.apply(&mut row) || row.oid == 0 {
         ddl.store_role_grant(row)?;
     } else {
