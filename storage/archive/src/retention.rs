@@ -42,7 +42,9 @@ impl SizeBudget {
         let max_bytes = disk.map_or(u64::MAX, |disk| {
             let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
             let margin = DISK_MARGIN_BYTES.min(bytes(disk.f_blocks) / 8);
-            archive_bytes.saturating_add(bytes(disk.f_bavail)).saturating_sub(margin)
+            let free_bytes = bytes(disk.f_bavail);
+            // An archive that is smaller than the space that is left is not what fills the disk.
+            archive_bytes.saturating_add(free_bytes).saturating_sub(margin).max(free_bytes)
         });
         Self { max_bytes, planned_bytes: max_bytes.clamp(MIN_PLANNED_BYTES, DEFAULT_PLANNED_BYTES) }
     }
