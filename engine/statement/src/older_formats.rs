@@ -28,8 +28,6 @@ pub enum Migration {
     /// Migrates hash indexes on `jsonb`. Volume formats up to 4 hashed an empty array or object differently from
     /// PostgreSQL.
     JsonbHashes = 2,
-    /// Migrates definitions and stored settings that PostgreSQL rejects. Volume formats up to 7 could hold them.
-    RejectedDefinitions = 6,
     /// Migrates index keys of type `oidvector`. In volume formats up to 4, such a key included the vector's lower
     /// bound.
     OidvectorKeys = 3,
@@ -38,6 +36,8 @@ pub enum Migration {
     ViewColumnOrigins = 4,
     /// Migrates TOAST tables. In volume formats up to 5, they had no columns and no index.
     ToastIndexes = 5,
+    /// Migrates definitions and stored settings that PostgreSQL rejects. Volume formats up to 7 could hold them.
+    RejectedDefinitions = 6,
     /// Makes the catalogs survive a dump. In volume formats up to 7, a dump lost sort orders and the options of
     /// memberships, and a partitioned table could have storage parameters.
     DumpableCatalogs = 8,
@@ -47,7 +47,7 @@ pub enum Migration {
 
 impl Migration {
     /// All migrations, in the order in which they run.
-    pub const ALL: [Migration; 8] = [
+    pub const ALL: [Migration; 9] = [
         Self::AnalyzeStoredDefinitions,
         Self::JsonbPartitions,
         Self::JsonbHashes,
@@ -56,6 +56,7 @@ impl Migration {
         Self::ToastIndexes,
         Self::DumpableCatalogs,
         Self::TextSearchVersions,
+        Self::RejectedDefinitions,
     ];
 
     /// Whether any database may still need this migration.

@@ -33,10 +33,8 @@ impl Instance {
     /// # Errors
     /// Fails if a page cannot be read or written.
     pub fn migrate(self: &Arc<Self>) -> PgResult<()> {
-        let mut pending = Migration::ALL
-            .into_iter()
-            .chain([Migration::RejectedDefinitions])
-            .filter(|migration| migration.is_pending(&self.shared.engine));
+        let mut pending =
+            Migration::ALL.into_iter().filter(|migration| migration.is_pending(&self.shared.engine));
         pending.try_for_each(|migration| self.migrate_databases(migration))
     }
 
