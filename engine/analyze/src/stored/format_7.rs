@@ -167,7 +167,10 @@ fn convert_unnested_fields(function: &mut RangeFunction, catalog: CatalogView<'_
     };
     for element in elements {
         match element {
-            Expr::Row { fields, names, ty } if ty.type_oid == types::RECORD => {
+            Expr::Row { fields, names, ty }
+                if ty.type_oid == types::RECORD
+                    && can_print_conversions(fields, &function.columns, catalog) =>
+            {
                 if fields.len() != function.columns.len() {
                     *names = (1..=function.columns.len()).map(|number| format!("f{number}").into()).collect();
                 }
@@ -179,6 +182,16 @@ fn convert_unnested_fields(function: &mut RangeFunction, catalog: CatalogView<'_
             _ => function.converts_fields = true,
         }
     }
+}
+
+/// Whether the conversions of a row's fields print as casts with the same results. For a few types, the cast to text
+/// differs from the output function: `true::text` is `true`, not `t`.
+fn can_print_conversions(fields: &[Expr], columns: &[ColumnType], catalog: CatalogView<'_>) -> bool {
+    fields.iter().zip(columns).all(|(field, column)| {
+        let source = field.ty().type_oid;
+        matches!(catalog.is_binary_coercible(source, column.type_oid), Ok(true))
+            || !matches!(catalog.base_type(source, -1), Ok((types::BOOL | types::BPCHAR | types::INET, _)))
+    })
 }
 
 fn convert_field(field: Option<Expr>, column: ColumnType, catalog: CatalogView<'_>) -> Expr {
