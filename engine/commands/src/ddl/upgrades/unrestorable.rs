@@ -3,6 +3,7 @@
 //! the user.
 
 mod expressions;
+mod printed_sql;
 mod triggers;
 
 use crate::ddl::tables::row_check::parse_internal_query;

@@ -1,6 +1,7 @@
 //! Finds indexes, generated columns and partition keys whose expressions a new definition may not have.
 
 use super::Listing;
+use super::printed_sql::{find_unquoted, replace_unquoted};
 use crate::ddl::tables::rewrite::evaluate_constant;
 use redoubt_analyze::properties::{
     has_mutable_text_cast, is_immutable, is_valid_in_new_definition, is_valid_stored_expr,
@@ -53,7 +54,7 @@ impl<'a> CastReplacer<'a> {
         let mut expr = expr.clone();
         self.replace_node(&mut expr)?;
         let fill = |sql: String, (at, call): (usize, &String)| {
-            sql.replace(&format!("${}", FIRST_PLACEHOLDER + at), call)
+            replace_unquoted(&sql, &format!("${}", FIRST_PLACEHOLDER + at), call)
         };
         Ok(self.calls.iter().enumerate().rev().fold(self.listing.sql(self.table, &expr)?, fill))
     }
@@ -172,7 +173,7 @@ impl Listing<'_> {
             }
             None => (
                 format!("DROP INDEX {};", self.name_of(&*scope.relation(index.oid)?)?),
-                definition_of_index(scope, index)?.replacen(" ON ONLY ", " ON ", 1),
+                replace_unquoted(&definition_of_index(scope, index)?, " ON ONLY ", " ON "),
             ),
         };
         if predicate.as_ref().map_or(Ok(false), |predicate| self.is_failing_constant(table, predicate))? {
@@ -196,19 +197,17 @@ impl Listing<'_> {
                 Expr::Row { fields, ty, .. } if ty.type_oid == types::RECORD => {
                     problem = problem.or(Some("it has a key of the pseudo-type record"));
                     let fields = fields.iter().map(|field| Ok(format!("({})", replacer.replace(field)?)));
-                    creation = creation
-                        .replace(&format!("({old})"), &fields.collect::<PgResult<Vec<_>>>()?.join(", "));
+                    let fields = fields.collect::<PgResult<Vec<_>>>()?.join(", ");
+                    creation = replace_unquoted(&creation, &format!("({old})"), &fields);
                     // Within rows, NULLs are equal.
                     if index.row.indisunique && !index.row.indnullsnotdistinct && index.columns.len() == 1 {
-                        let end = predicate.as_ref().and(creation.find(" WHERE ")).unwrap_or(creation.len());
-                        creation.insert_str(
-                            creation[..end].find(" WITH (").unwrap_or(end),
-                            " NULLS NOT DISTINCT",
-                        );
+                        let end = find_unquoted(&creation, " WHERE ").unwrap_or(creation.len());
+                        let at = find_unquoted(&creation[..end], " WITH (").unwrap_or(end);
+                        creation.insert_str(at, " NULLS NOT DISTINCT");
                     }
                 }
                 _ if self.has_forbidden_cast(expr)? => {
-                    creation = creation.replace(&old, &format!("({})", replacer.replace(expr)?))
+                    creation = replace_unquoted(&creation, &old, &format!("({})", replacer.replace(expr)?))
                 }
                 _ => {}
             }

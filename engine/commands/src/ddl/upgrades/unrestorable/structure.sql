@@ -8,14 +8,15 @@ WITH foreign_keys AS (
     SELECT i.*, x.relname, k.oid AS key, k.conname, drops, adds,
            CASE WHEN k.oid IS NULL THEN format('DROP INDEX %s;', indexrelid::regclass)
                 ELSE format('ALTER TABLE %s DROP CONSTRAINT %I;', indrelid::regclass, conname) END AS removal,
-           -- The partition key's columns, with their collations, that the key has only under another collation, on any level.
+           -- The partition key's columns, with their collations, on all levels, if the key has any only under another collation.
            (SELECT string_agg(DISTINCT format('%I COLLATE %s', attname, part.coll::regcollation), ', ')
             FROM pg_partition_tree(indexrelid) t JOIN pg_index own ON own.indexrelid = t.relid
                  JOIN pg_partitioned_table ON partrelid = own.indrelid,
                  unnest(partattrs::int2[], partcollation::oid[]) part (attnum, coll), pg_attribute a
-            WHERE (a.attrelid, a.attnum) = (own.indrelid, part.attnum) AND NOT EXISTS (
+            WHERE (a.attrelid, a.attnum) = (own.indrelid, part.attnum) AND part.coll <> 0
+            HAVING bool_or(NOT EXISTS (
                 SELECT FROM unnest(own.indkey::int2[], own.indcollation::oid[]) key (attnum, coll)
-                WHERE (key.attnum, key.coll) = (part.attnum, part.coll))) AS lacking
+                WHERE (key.attnum, key.coll) = (part.attnum, part.coll)))) AS lacking
     FROM pg_index i JOIN pg_class x ON x.oid = indexrelid
          LEFT JOIN pg_constraint k ON conindid = indexrelid AND contype IN ('p', 'u')
          LEFT JOIN foreign_keys ON index = indexrelid

@@ -1,6 +1,7 @@
 //! Finds triggers whose WHEN condition reads a row that an event lacks, or a generated column before it is computed.
 
 use super::Listing;
+use super::printed_sql::{replace_unquoted, split_unquoted};
 use crate::ddl::columns::generated::check_before_trigger_condition;
 use crate::ddl::tables::trigger::condition_text;
 use redoubt_analyze::query::{ColumnType, Expr};
@@ -42,7 +43,7 @@ impl Listing<'_> {
         let name = quote_identifier(&trigger.tgname);
         let parts = definition.split_once(&format!("TRIGGER {name} ")).and_then(|(create, rest)| {
             let (timing, rest) = rest.split_once(' ')?;
-            let (events, rest) = rest.split_once(" ON ")?;
+            let (events, rest) = split_unquoted(rest, " ON ")?;
             Some((create, timing, events, rest))
         });
         let (create, timing, events, rest) =
@@ -52,7 +53,9 @@ impl Listing<'_> {
             self.expand_generated_columns(table, &mut condition)?;
         }
         let mut groups: Vec<(Expr, Vec<&str>)> = Vec::new();
-        for event in events.split(" OR ") {
+        // No name contains a NUL.
+        let event_list = replace_unquoted(events, " OR ", "\0");
+        for event in event_list.split('\0') {
             let needed = without_missing_row(condition.clone(), event);
             match groups.iter_mut().find(|(other, _)| *other == needed) {
                 Some((_, events)) => events.push(event),
@@ -68,7 +71,9 @@ impl Listing<'_> {
         for (at, (needed, events)) in groups.iter().rev().enumerate() {
             let suffix = if at == 0 { String::new() } else { format!("_{}", events[0].to_lowercase()) };
             let name = quote_identifier(&format!("{}{suffix}", trigger.tgname));
-            let rest = rest.replacen(&*condition_text(scope, &stored)?, &condition_text(scope, needed)?, 1);
+            let old = format!(" WHEN ({})", condition_text(scope, &stored)?);
+            let new = format!(" WHEN ({})", condition_text(scope, needed)?);
+            let rest = replace_unquoted(rest, &old, &new);
             repair += &format!("{create}TRIGGER {name} {timing} {} ON {rest};\n", events.join(" OR "));
             let state = match trigger.tgenabled {
                 'D' => "DISABLE",
