@@ -28,6 +28,12 @@ impl SpaceNotice {
     }
 }
 
+/// Whether a node sent this message unasked. Notices are for the writer, although some have the request bit of a
+/// reader's page reads.
+pub(crate) fn is_notice(message: &Message) -> bool {
+    SpaceNotice::from_message(message).is_some() || redoubt_protocol::is_missing_data_notice(message)
+}
+
 impl VolumeCore {
     /// Handles a message if it is a [`SpaceNotice`], and returns whether it was.
     pub(crate) fn handle_space_notice(&self, message: &Message) -> bool {

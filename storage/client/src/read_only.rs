@@ -145,8 +145,7 @@ impl ReadOnlyVolume {
             Message::PageReply(PageReply { request, .. })
             | Message::RangeReply(RangeReply { request, .. })
             | Message::Rejected(Rejected { request, .. })
-                if request.get() & READER_REQUEST_BIT != 0
-                    && crate::notices::SpaceNotice::from_message(message).is_none() =>
+                if request.get() & READER_REQUEST_BIT != 0 && !crate::notices::is_notice(message) =>
             {
                 self.reads.on_response(*request, message);
                 true

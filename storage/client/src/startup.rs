@@ -20,7 +20,7 @@ use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{AddGroupDriver, read_volume_record};
 use crate::membership::{self, MembershipDriver};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
-use crate::notices::SpaceNotice;
+use crate::notices::is_notice;
 use crate::placement::SegmentPlacement;
 use crate::read_only::ReadOnlyVolume;
 use crate::transport::{DrainOptions, Transport};
@@ -138,7 +138,7 @@ impl NodeMessageReceiver {
             messages.retain(|message| !core.handle_during_recovery(message));
         }
         // Drop these notices. They are not responses to the recovery, and the nodes repeat them.
-        messages.retain(|message| SpaceNotice::from_message(message).is_none());
+        messages.retain(|message| !is_notice(message));
         self.shared.startup_messages.lock().extend(messages.drain(..));
         self.shared.message_arrived.notify_all();
     }
