@@ -15,6 +15,7 @@ use super::materialise::MaterialiseError;
 use super::read_loop::ReadJob;
 use crate::error::ShardError;
 use crate::log::entry::IndexEntry;
+use crate::log::error::LogError;
 use crate::pages::ranges::PageRanges;
 
 const MAX_PAGES_PER_REPLY: usize = 128;
@@ -66,6 +67,8 @@ impl<S: Storage> Shard<S> {
         if !pages.is_empty() {
             match self.add_repair_pages(slot, to, read, pages, &mut reply).await {
                 Ok(()) => {}
+                // A read error may affect only this location. The requester will try another peer.
+                Err(MaterialiseError::Shard(ShardError::Log(LogError::ReadFailed(_)))) => reply.pages.clear(),
                 Err(MaterialiseError::Shard(error)) => return Err(error),
                 Err(_) => reply = RepairReply::default(),
             }
