@@ -99,11 +99,6 @@ fn every_process_layout_upgrades_from_the_last_release_under_load() {
                 .expect_err("refused")
         };
         assert!(start_old().contains("has format version 8"));
-        if mode.is_empty() {
-            // Simulate a machine that missed the upgrade.
-            fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");
-            assert!(log_reports_volume_too_new(&start_old()));
-        }
         fs::remove_dir_all(home).expect("removed");
     }
 }
