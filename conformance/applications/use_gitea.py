@@ -18,6 +18,7 @@ DB_TYPE = postgres
 HOST = 127.0.0.1:{site.database_port}
 NAME = {site.name}
 USER = {site.name}
+PASSWD = sesame
 [server]
 HTTP_ADDR = 127.0.0.1
 HTTP_PORT = {site.port}

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::thread;
 
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{DiskStorage, IoBackend, IoMethod, Storage};
+use redoubt_io::{DiskStorage, IoBackend, IoMethod};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, apply_filter};
 
 use crate::contract;

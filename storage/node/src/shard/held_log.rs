@@ -26,7 +26,9 @@ impl<S: Storage> Shard<S> {
             let held_chunks = (log_chunks * u64::from(permille) / 1000).max(1) as usize;
             // Chunks are freed oldest first, so a record holds its own chunk and all later ones.
             let Some(newest) = chunks.len().checked_sub(held_chunks) else { break };
-            let ranges = chunks[..=newest].iter().flat_map(|chunk| chunk.lsn_ranges());
+            // A log that has outgrown its size reported its older chunks earlier.
+            let recent = chunks[..=newest].iter().rev().take(log_chunks as usize);
+            let ranges = recent.flat_map(|chunk| chunk.lsn_ranges());
             let held = ranges.filter(|(pg, _, high)| self.is_above_read_floor(*pg, *high));
             let Some(lsn) = held.map(|(_, _, high)| high).max() else { break };
             self.broadcast_notice(|from| HeldLogMark { permille, lsn }.to_message(from));
