@@ -47,7 +47,6 @@ fn indexes_on_row_values_follow_changes_to_their_type() {
     let server = start("outdated-keys", &[]);
     let client = &mut RawClient::open_session(server.port);
     for (key, change) in [
-        ("row(a, b)::c", "TYPE c ALTER ATTRIBUTE a TYPE bigint"),
         ("row(a, b)::c", "TYPE c ADD ATTRIBUTE z int"),
         ("f(a)", "TYPE c DROP ATTRIBUTE b"),
         ("t.*", "TABLE t ADD z int DEFAULT 3"),
@@ -61,6 +60,9 @@ fn indexes_on_row_values_follow_changes_to_their_type() {
         assert_eq!(query_summary(client, "INSERT INTO t VALUES (1, 2)"), "23505", "{change}");
         query_summary(client, "ROLLBACK");
     }
+    let retyping = "CREATE TYPE c AS (b int, a int); CREATE TABLE t (a int, b int);
+        CREATE INDEX ON t ((row(a, b)::c)); ALTER TYPE c ALTER ATTRIBUTE a TYPE bigint";
+    assert_eq!(query_summary(client, retyping), "0A000");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests multiple databases from a client's point of view: when connections are rejected, and that copies survive a
 //! crash.
 
-use redoubt_conformance::{Server, scratch_dir};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
 
@@ -135,7 +135,8 @@ fn copied_databases_survive_a_crash() {
 
 #[test]
 fn reset_all_keeps_only_audit_settings_that_the_role_may_not_change() {
-    let server = Server::start(&scratch_dir("databases-reset").join("data"));
+    let dir = scratch_dir("databases-reset").join("data");
+    let server = Server::start_with(&dir, unused_port(), &["-cshared_preload_libraries=pgaudit"]);
     server.psql(
         "CREATE ROLE visitor LOGIN; ALTER ROLE visitor SET log_statement = ddl;
          GRANT SET ON PARAMETER pgaudit.log_rows TO visitor;
