@@ -425,7 +425,11 @@ fn every_test_listed_as_long_is_an_existing_integration_test() {
         for name in line.split_whitespace().map(|name| name.trim_start_matches('!')) {
             let (module, test) = name.rsplit_once("::").unwrap_or(("main", name));
             let text = read_repo_file(&main.with_file_name(module.replace("::", "/") + ".rs"));
-            assert!(test.is_empty() || text.contains(&format!("fn {test}()")), "there is no test {name}");
+            // The macro `pages!` defines a test for each of its arguments.
+            let pages = text.lines().find_map(|line| line.strip_prefix("pages!(")?.strip_suffix(");"));
+            let is_page = pages.is_some_and(|pages| pages.split(' ').any(|page| page == test));
+            let is_function = text.contains(&format!("fn {test}()"));
+            assert!(test.is_empty() || is_function || is_page, "there is no test {name}");
         }
     }
 }

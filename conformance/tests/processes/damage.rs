@@ -15,7 +15,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 const FULL_NODES: [u64; 3] = [1, 3, 5];
 const ROW_COUNT: u64 = 12_000;
@@ -39,7 +39,6 @@ fn wait_for_status(dir: &Path, what: &str, condition: impl Fn(&Value) -> bool) {
     let deadline = Instant::now() + 2 * WAIT_TIMEOUT;
     while !condition(&cluster_status(dir)) {
         assert!(Instant::now() < deadline, "{what}: {:#}", cluster_status(dir));
-        std::thread::sleep(Duration::from_millis(100));
     }
 }
 

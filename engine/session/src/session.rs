@@ -161,14 +161,9 @@ impl Session {
     ) -> PgResult<Session> {
         let (user, database_name) = Self::requested_user_and_database(&start);
         let (now, seen_reload_count) = (timestamp::now_us(), instance.reload_count());
-        let found = crate::login::look_up_login(
-            instance,
-            &backend,
-            &registration,
-            &user,
-            &database_name,
-            start.bypasses_login_checks,
-        )?;
+        let bypasses = start.bypasses_login_checks;
+        let found =
+            crate::login::look_up_login(instance, &backend, &registration, &user, &database_name, bypasses)?;
         let (settings, warnings) = Self::initial_settings(instance, &start, &user, &found, roles)?;
         let replication = crate::replication::admit_replication_connection(
             instance,
