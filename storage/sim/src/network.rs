@@ -44,8 +44,6 @@ pub struct Network {
     pub drops_recordless_appends: bool,
     /// A segment to which the writer's records are not delivered.
     pub segment_cut_off_from_writer: Option<SegmentId>,
-    /// Whether that segment misses the writer's positions too.
-    pub cuts_off_positions: bool,
     /// If set, collects the sender and the segment of every message other than page reads.
     pub traffic_log: Option<Vec<(Endpoint, redoubt_protocol::Address)>>,
     /// The sequence number of the newest message delivered in each direction.
@@ -70,7 +68,6 @@ impl Network {
             next_block_id: 1,
             drops_recordless_appends: false,
             segment_cut_off_from_writer: None,
-            cuts_off_positions: false,
             traffic_log: None,
             last_delivered_numbers: BTreeMap::new(),
         }
@@ -136,7 +133,7 @@ impl Network {
             return false;
         }
         if let Message::Append(append) = message
-            && (append.batch.is_some() || self.cuts_off_positions)
+            && append.batch.is_some()
             && self.segment_cut_off_from_writer == Some(append.to.segment)
         {
             return false;

@@ -141,6 +141,7 @@ fn a_lost_page_store_is_replaced_while_its_node_is_needed_for_quorum() {
             && nodes.shard(DAMAGED_NODE).statuses().iter().all(|status| status.is_undamaged)
     });
     assert_eq!(segment_ids_on_node(&volume, DAMAGED_NODE), before);
-    all_node_ids().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
+    let others = all_node_ids().into_iter().filter(|node| *node != DAMAGED_NODE && !away.contains(node));
+    others.for_each(|node| nodes.kill(node));
     model.check_all(&volume, last);
 }

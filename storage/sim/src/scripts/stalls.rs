@@ -24,12 +24,9 @@ impl World {
         let group = Vec::from_iter(self.segments_on_host(0).into_iter().filter(|to| to.pg == TARGET_GROUP));
         let (donor, lagging) = (group[0], group[1 + self.fault_rng.next_below(group.len() - 1)]);
         self.network.segment_cut_off_from_writer = Some(lagging.segment);
-        // A segment that learns of its gap has the neighbours fill it at once, and needs no transfer.
-        self.network.cuts_off_positions = true;
-        // Retry, because the neighbours may still fill the gap before the pages arrive.
+        // Retry, because the neighbours may fill the gap before the pages arrive.
         let last = (0..20).find_map(|_| self.begin_page_transfer(donor, lagging, source));
         let last = last.expect("no transfer begins");
-        self.network.cuts_off_positions = false;
         let deadline = self.host_states[0].host.clock() + CATCH_UP_TIMEOUT;
         while self.statuses[&lagging.segment].scl < last {
             assert!(
@@ -78,6 +75,11 @@ impl World {
         let received = self.host_states[0].host.counters().peer_images_received;
         self.send(Endpoint::RecordChecker(0), Endpoint::Host(0), Message::ImageRequest(ask));
         self.run_for_duration(30_000);
-        (self.host_states[0].host.counters().peer_images_received > received).then_some(last)
+        if self.host_states[0].host.counters().peer_images_received > received {
+            return Some(last);
+        }
+        // Let the donor's pin expire. Moving it wakes the background loop, which would fill the next gap too.
+        self.run_for_duration(CATCH_UP_TIMEOUT.as_secs() * 1_000_000);
+        None
     }
 }
