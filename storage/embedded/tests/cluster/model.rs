@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use redoubt_client::{PendingRecord, Volume};
+use redoubt_client::{PendingRecord, Reservation, Volume};
 use redoubt_embedded::{EmbeddedOptions, FailureAction};
 use redoubt_node::ShardOptions;
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, apply_op, set_lsn_after_record};
@@ -53,10 +53,31 @@ impl Model {
     ) -> Lsn {
         let highest = pages.iter().max().expect("a mini-transaction has a page");
         volume.ensure_groups_for_pages(*highest).expect("the volume grows");
-        let mut records: Vec<PendingRecord> =
-            pages.iter().map(|page| self.change_page(*page, &text())).collect();
+        let records: Vec<PendingRecord> = pages.iter().map(|page| self.change_page(*page, &text())).collect();
         let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();
         let reservation = volume.reserve(records.len() as u32, bytes as u32).expect("there is room");
+        self.append_records(volume, reservation, pages, records)
+    }
+
+    /// Like `append_text`, but uses the caller's reservation, and so never waits.
+    pub fn append_reserved(
+        &mut self,
+        volume: &Volume,
+        reservation: Reservation,
+        pages: &[PageId],
+        text: &[u8],
+    ) -> Lsn {
+        let records = pages.iter().map(|page| self.change_page(*page, text)).collect();
+        self.append_records(volume, reservation, pages, records)
+    }
+
+    fn append_records(
+        &mut self,
+        volume: &Volume,
+        reservation: Reservation,
+        pages: &[PageId],
+        mut records: Vec<PendingRecord>,
+    ) -> Lsn {
         let mut changed = Vec::new();
         let appended = volume.append(reservation, &mut records, |at, lsn| changed.push((pages[at], lsn)));
         for (page, lsn) in changed {

@@ -130,10 +130,10 @@ fn a_held_log_on_a_full_disk_blocks_writers_and_loses_nothing() {
     // The read floor stays here, which prevents coalescing, until the writer is blocked.
     let read_floor = last;
     let _unthrottled = DeferThrottleGuard::begin();
-    while let Some(_room) = volume.try_reserve(2, 8000).expect("not fenced") {
-        drop(_room);
+    while let Some(room) = volume.try_reserve(2, 8000).expect("not fenced") {
         let text = vec![b'x'; 1 + random.random_below(900) as usize];
-        last = model.append_text(&volume, &[PageId::new(random.random_below(16)), PageId::new(16)], &text);
+        let pages = [PageId::new(random.random_below(16)), PageId::new(16)];
+        last = model.append_reserved(&volume, room, &pages, &text);
     }
     assert!(volume.vdl() < last, "the log is full");
     assert_eq!(cluster.counters().chunks_recycled, 0);
