@@ -191,10 +191,11 @@ fn newer_superblock(file: &[u8]) -> &[u8] {
     file.chunks(8192).take(2).max_by_key(|block| read_le_integer(&block[24..32])).expect("two")
 }
 
-/// Returns the total size of a page file's metadata: its two superblocks, and the table of applied LSNs and the journal
+/// Returns the total size of a page file's metadata: its two superblocks, and every copy of the tables and the journal
 /// that the newer one refers to.
 fn store_metadata_bytes(file: &[u8]) -> u64 {
     let newer = newer_superblock(file);
     assert!(read_le_integer(&newer[12..16]) > 0, "there is a tree");
-    2 * 8192 + newer[64..].chunks(16).map(|reference| read_le_integer(&reference[12..14])).sum::<u64>()
+    let bytes_of_copies = |blob: &[u8]| read_le_integer(&blob[12..14]) * (1 + u64::from(blob[15]));
+    2 * 8192 + newer[64..].chunks(16).map(bytes_of_copies).sum::<u64>()
 }
