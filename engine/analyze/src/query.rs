@@ -4,6 +4,7 @@
 //! range-table indexes and attribute numbers, every expression carries its type, and every cast is a node. Execution
 //! needs no name resolution.
 
+use redoubt_catalog::RelKind;
 use redoubt_functions::{Oid, TupleDesc};
 use std::sync::Arc;
 
@@ -258,7 +259,7 @@ pub enum RteKind {
         /// The relation's OID.
         relid: Oid,
         /// The kind of relation, as in `pg_class.relkind`.
-        relkind: char,
+        relkind: RelKind,
         /// The relation's tuple descriptor at analysis time.
         desc: TupleDesc,
     },

@@ -9,7 +9,7 @@ use crate::analyzer::Analyzer;
 use crate::query::{CommandType, Expr, Query, RteKind};
 use crate::relations::updatable_view::{has_instead_trigger, not_updatable_error};
 use crate::statements::partial_assignment::merge_assignments;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use std::sync::Arc;
@@ -145,7 +145,7 @@ impl Analyzer<'_> {
         self.env.check_interrupts()?;
         state.push_rule_event(&relation, command)?;
         let fired = self.fire_rules(&query, &relation, state)?;
-        let passes_down = relation.kind == 'v'
+        let passes_down = relation.kind == RelKind::View
             && !fired.is_replaced_by_instead_rule
             && query.possible_commands().iter().any(|action| !has_instead_trigger(&relation, *action));
         check_fired_rules(&query, &relation, &fired, passes_down)?;
@@ -199,7 +199,7 @@ impl Analyzer<'_> {
             .position(|entry| matches!(&entry.kind, RteKind::Values(rows) if has_defaults(rows)));
         let (written, overriding) = (merge_assignments(written, relation)?, query.overriding_system);
         query.target_list = self.with_rtable(query, |analyzer| match relation.kind {
-            'v' => analyzer.apply_view_defaults(relation, written, values_rt),
+            RelKind::View => analyzer.apply_view_defaults(relation, written, values_rt),
             _ => analyzer.expand_insert_targets(written, relation, overriding, values_rt),
         })?;
         if let Some(conflict) = &mut query.on_conflict {
@@ -224,7 +224,7 @@ impl Analyzer<'_> {
 
     /// Finishes rewriting a query, once `relation` is known to be the relation that it finally modifies.
     fn finish_rewrite(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
-        if relation.kind == 'f' {
+        if relation.kind == RelKind::ForeignTable {
             self.catalog.check_foreign_table_writable(relation, query.command.error_verb())?;
         }
         if let Some(conflict) = &mut query.on_conflict {
@@ -234,7 +234,7 @@ impl Analyzer<'_> {
         if query.command == CommandType::Merge {
             crate::statements::merge::finish_merge(&mut query);
         }
-        if relation.kind == 'v' && query.command != CommandType::Insert {
+        if relation.kind == RelKind::View && query.command != CommandType::Insert {
             self.prepare_instead_triggers(&mut query, relation)?;
         }
         Ok(query)

@@ -3,6 +3,7 @@
 
 pub(crate) mod files;
 
+use crate::RelKind;
 use crate::acl::AclItem;
 use crate::rows::{CatalogColumns, CatalogRow, PgDepend, PgProc, PgRewrite, array_datum, element_type};
 use crate::sql_bodies::sql_body;
@@ -235,7 +236,9 @@ mod tests {
             assert_eq!(found, catalog.in_current_version().columns, "{}", catalog.name);
         }
         let classes: Vec<PgClass> = typed_rows();
-        for class in classes.iter().filter(|class| class.relkind == 'r' && class.relnamespace == 11) {
+        for class in
+            classes.iter().filter(|class| class.relkind == RelKind::Table && class.relnamespace == 11)
+        {
             assert!(CATALOGS.iter().any(|catalog| catalog.oid == class.oid), "{}", class.relname);
         }
     }

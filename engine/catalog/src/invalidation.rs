@@ -72,7 +72,7 @@ impl KeyCollector {
                     row.relnamespace,
                     &row.relname,
                 );
-                if matches!(row.relkind, 'i' | 'I') {
+                if row.relkind.is_index() {
                     self.add_oid(LookupKind::IndexByOid, row.oid);
                 }
             }

@@ -37,6 +37,7 @@ mod storage_numbers;
 
 pub mod regnames;
 mod relation;
+mod relkind;
 pub mod rows;
 mod sort_orders;
 mod sql_bodies;
@@ -64,6 +65,7 @@ pub use relation::{
     ColumnDefault, Index, IndexColumn, Relation, has_storage, join_expressions, make_attmissingval,
     split_expressions,
 };
+pub use relkind::{RelKind, RelPersistence};
 pub use sort_orders::{depends_on_sort_order, set_collation_version};
 pub use storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1};
 pub use store::{CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore};

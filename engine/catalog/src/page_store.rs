@@ -455,7 +455,7 @@ impl WriteStore for PageStore<'_> {
         check_modify_result(self.heap(catalog)?.delete(self.txn, tid, LockWait::Block)?)?;
         if catalog.oid == class::RELATION {
             let row: crate::rows::PgClass = crate::rows::CatalogRow::from_datums(old)?;
-            if row.relpersistence == 't' {
+            if row.relpersistence.is_temporary() {
                 self.txn.mark_used_temp_objects();
             }
             // Dropping a table counts as a write to all of its rows.

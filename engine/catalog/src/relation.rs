@@ -7,6 +7,7 @@ use crate::rows::*;
 use crate::storage_numbers::rel_node_for_class;
 use crate::store::{Store, probe_one, probe_rows_without_ids};
 use crate::system::attribute_from_row;
+use crate::{RelKind, RelPersistence};
 use redoubt_access::{AccessMethod, Engine, TableId};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -24,8 +25,8 @@ pub struct Relation {
     pub name: Arc<str>,
     /// The relation's schema.
     pub namespace: Oid,
-    /// The kind of relation (`pg_class.relkind`): `r`, `i`, `S`, `v`, `m`, `c`, `t`, `f`, `p` or `I`.
-    pub kind: char,
+    /// The kind of relation.
+    pub kind: RelKind,
     /// The role that owns the relation.
     pub owner: Oid,
     /// The relation's database, or 0 for a shared relation. Together with `oid`, it identifies the relation in locks
@@ -33,8 +34,8 @@ pub struct Relation {
     pub database: Oid,
     /// The number that identifies the relation's storage in the volume. Meaningless for kinds that have no storage.
     pub node: RelNode,
-    /// The `relpersistence`: `p` permanent, `u` unlogged or `t` temporary.
-    pub persistence: char,
+    /// Whether the relation is logged, and how long it lives.
+    pub persistence: RelPersistence,
     /// The tuple descriptor, including dropped columns. The column at index n has attribute number n + 1.
     pub desc: TupleDesc,
     /// The `pg_attribute` row of each column, in the same order as `desc`.
@@ -82,7 +83,8 @@ pub(crate) const PG_TOAST: Oid = 99;
 impl PgClass {
     /// Whether this is a TOAST table or a TOAST table's index.
     pub fn is_toast(&self) -> bool {
-        self.relkind == 't' || (self.relkind, self.relnamespace, self.relfilenode) == ('i', PG_TOAST, 0)
+        self.relkind == RelKind::ToastTable
+            || (self.relkind, self.relnamespace, self.relfilenode) == (RelKind::Index, PG_TOAST, 0)
     }
 
     /// Whether the relation has pages of its own.
@@ -99,8 +101,8 @@ impl PgClass {
 
 /// Whether relations of this `relkind` have storage of their own. TOAST indexes have none, but this function returns
 /// true for them because it sees only the `relkind`.
-pub fn has_storage(kind: char) -> bool {
-    matches!(kind, 'r' | 'i' | 'S' | 'm')
+pub fn has_storage(kind: RelKind) -> bool {
+    matches!(kind, RelKind::Table | RelKind::Index | RelKind::Sequence | RelKind::MatView)
 }
 
 impl Relation {
@@ -118,7 +120,10 @@ impl Relation {
         let attributes = load_attributes(store, &class)?;
         // Do not rely on `relhasindex`: it is a hint that a concurrent update of the row may lose.
         let mut indexes: Vec<PgIndex> = Vec::new();
-        if matches!(class.relkind, 'r' | 'm' | 't' | 'p') {
+        if matches!(
+            class.relkind,
+            RelKind::Table | RelKind::MatView | RelKind::ToastTable | RelKind::PartitionedTable
+        ) {
             indexes = probe_rows_without_ids(store, index::INDEX_INDRELID, &key)?;
             indexes.sort_unstable_by_key(|row| row.indexrelid);
         }
@@ -149,7 +154,7 @@ impl Relation {
             parents: Vec::new(),
             class,
         };
-        if !matches!(relation.kind, 'i' | 'I' | 'c') {
+        if !matches!(relation.kind, RelKind::Index | RelKind::PartitionedIndex | RelKind::CompositeType) {
             relation.load_dependent_catalog_rows(store, &key)?;
         }
         Ok(Some(relation))
@@ -179,8 +184,10 @@ impl Relation {
         parents.sort_unstable_by_key(|row| row.inhseqno);
         self.parents = parents.iter().map(|row| row.inhparent).collect();
         match self.kind {
-            'S' => self.sequence = probe_one(store, index::SEQUENCE_SEQRELID, key)?,
-            'p' => self.partition_key_row = probe_one(store, index::PARTITIONED_PARTRELID, key)?,
+            RelKind::Sequence => self.sequence = probe_one(store, index::SEQUENCE_SEQRELID, key)?,
+            RelKind::PartitionedTable => {
+                self.partition_key_row = probe_one(store, index::PARTITIONED_PARTRELID, key)?
+            }
             _ => {}
         }
         Ok(())

@@ -4,6 +4,7 @@
 //! therefore also part of a name, as in `en_US.UTF-8@glibc-2.26`. The default is left out, so that PostgreSQL can
 //! restore the dump.
 
+use crate::RelKind;
 use crate::ddl::{Ddl, PG_CATALOG};
 use crate::index_oids;
 use crate::page_store::PageStore;
@@ -164,7 +165,9 @@ pub fn depends_on_sort_order(store: &PageStore<'_>, database: Oid) -> PgResult<b
             || !is_built_in(range.rngsubtype)
             || [types::JSONB, types::JSONB_ARRAY].contains(&range.rngsubtype)
     };
-    Ok(crate::database_relations(store, database)?.iter().any(|(row, _)| row.relkind == 'p')
+    Ok(crate::database_relations(store, database)?
+        .iter()
+        .any(|(row, _)| row.relkind == RelKind::PartitionedTable)
         || in_database(store, database, |target| {
             Ok(scan_rows::<PgRange>(target)?.iter().any(|(_, range)| may_hold_strings(range)))
         })?)

@@ -3,6 +3,7 @@
 //! The views themselves, with their column names and types, are part of the initial data (facts/pg_class.tsv and
 //! others). The analyzer's tests check the definitions against that data.
 
+use crate::RelKind;
 use redoubt_version::{PerVersion, PostgresVersion};
 use rustc_hash::FxHashMap;
 
@@ -46,8 +47,11 @@ mod tests {
     #[test]
     fn every_view_has_a_body_and_every_body_a_view() {
         let classes: Vec<PgClass> = crate::initial_data::typed_rows();
-        let mut views: Vec<&str> =
-            classes.iter().filter(|class| class.relkind == 'v').map(|class| &*class.relname).collect();
+        let mut views: Vec<&str> = classes
+            .iter()
+            .filter(|class| class.relkind == RelKind::View)
+            .map(|class| &*class.relname)
+            .collect();
         let mut bodies: Vec<&str> = VIEW_QUERIES.keys().copied().collect();
         views.sort_unstable();
         bodies.sort_unstable();

@@ -35,6 +35,7 @@ use datafusion_physical_plan::union::UnionExec;
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
+use redoubt_plan::RelKind;
 use redoubt_plan::join::JoinType;
 use redoubt_plan::program::Program;
 use redoubt_plan::range::RangeKind;
@@ -215,8 +216,11 @@ impl<'a> Translator<'a> {
         if scan.whole_row_slot.is_some() {
             return untranslatable("whole-row references");
         }
-        let RangeKind::Relation { relid, desc, relkind: 'r' | 'm' | 'S' | 't' } =
-            &self.plan.ranges[scan.rt_index].kind
+        let RangeKind::Relation {
+            relid,
+            desc,
+            relkind: RelKind::Table | RelKind::MatView | RelKind::Sequence | RelKind::ToastTable,
+        } = &self.plan.ranges[scan.rt_index].kind
         else {
             return untranslatable("a scan of something other than a table");
         };

@@ -14,9 +14,9 @@ mod repair;
 mod rows;
 
 use redoubt_access::{FetchBuf, Heap, Tid, TupleRef};
-use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::{PgClass, PgConstraint};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, io, types};
 use redoubt_statement::scope::StatementScope;
@@ -86,7 +86,9 @@ pub enum Finding {
 pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<TableToCheck>> {
     let scope = StatementScope::with_latest_snapshot(tx)?;
     let (catalog, mut oids, mut tables) = (scope.catalog(), Vec::new(), Vec::new());
-    let is_table = |kind| matches!(kind, 'r' | 'm' | 'p' | 'f');
+    let is_table = |kind| {
+        matches!(kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable | RelKind::ForeignTable)
+    };
     for name in names {
         let named = scope.relation_by_oid(io::input(types::REGCLASS, -1, name, &scope.env())?.as_oid()?)?;
         if !is_table(named.kind) {
@@ -122,8 +124,8 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) ->
     let skipped = |reason| Ok(vec![whole("table", CheckKind::Skip(reason))]);
     let table = match scope.catalog().relation_by_oid(table)? {
         None => return skipped(REASON_DROPPED),
-        Some(table) if table.persistence == 't' => return skipped("it is temporary"),
-        Some(table) if table.kind == 'f' => return skipped("it is a foreign table"),
+        Some(table) if table.persistence.is_temporary() => return skipped("it is temporary"),
+        Some(table) if table.kind == RelKind::ForeignTable => return skipped("it is a foreign table"),
         Some(table) => table,
     };
     let mut all = Vec::new();

@@ -20,7 +20,7 @@ pub use files::{create_export_file, file_error};
 
 use from::copy_from;
 use options::CopyOptions;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Attribute;
 use redoubt_sql::tree::{Copy, CopySource, Ident, ObjectName, RelationName};
@@ -129,19 +129,20 @@ impl CopyTarget {
     fn check_relkind_for_copy_from(&self) -> PgResult<()> {
         let name = &self.relation.name;
         let what = match self.relation.kind {
-            'r' | 'p' => return Ok(()),
-            'v' if self.relation.triggers.iter().any(|trigger| {
-                trigger.is_row_level() && trigger.fires_on(redoubt_catalog::TriggerEvent::Insert)
-            }) =>
+            RelKind::Table | RelKind::PartitionedTable => return Ok(()),
+            RelKind::View
+                if self.relation.triggers.iter().any(|trigger| {
+                    trigger.is_row_level() && trigger.fires_on(redoubt_catalog::TriggerEvent::Insert)
+                }) =>
             {
                 return Ok(());
             }
-            'v' => {
+            RelKind::View => {
                 return Err(wrong_object_type_error(format!("cannot copy to view \"{name}\""))
                     .hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
             }
-            'm' => "materialized view",
-            'S' => "sequence",
+            RelKind::MatView => "materialized view",
+            RelKind::Sequence => "sequence",
             _ => {
                 return Err(wrong_object_type_error(format!("cannot copy to non-table relation \"{name}\"")));
             }
@@ -152,20 +153,24 @@ impl CopyTarget {
     fn check_relkind_for_copy_to(&self) -> PgResult<()> {
         let name = &self.relation.name;
         let what = match self.relation.kind {
-            'r' => return Ok(()),
-            'v' => "view",
-            'm' if Behavior::CopyMaterializedViews.is_enabled() && self.relation.class.relispopulated => {
+            RelKind::Table => return Ok(()),
+            RelKind::View => "view",
+            RelKind::MatView
+                if Behavior::CopyMaterializedViews.is_enabled() && self.relation.class.relispopulated =>
+            {
                 return Ok(());
             }
-            'm' if Behavior::CopyMaterializedViews.is_enabled() => {
+            RelKind::MatView if Behavior::CopyMaterializedViews.is_enabled() => {
                 let message = format!("cannot copy from unpopulated materialized view \"{name}\"");
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
                     .hint("Use the REFRESH MATERIALIZED VIEW command."));
             }
-            'm' => "materialized view",
-            'f' => "foreign table",
-            'S' => return Err(wrong_object_type_error(format!("cannot copy from sequence \"{name}\""))),
-            'p' => "partitioned table",
+            RelKind::MatView => "materialized view",
+            RelKind::ForeignTable => "foreign table",
+            RelKind::Sequence => {
+                return Err(wrong_object_type_error(format!("cannot copy from sequence \"{name}\"")));
+            }
+            RelKind::PartitionedTable => "partitioned table",
             _ => {
                 return Err(wrong_object_type_error(format!(
                     "cannot copy from non-table relation \"{name}\""
@@ -180,8 +185,12 @@ impl CopyTarget {
 fn find_relation(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Arc<Relation>> {
     let relation = scope.require_relation_by_name(name)?;
     match relation.kind {
-        'i' | 'I' => Err(wrong_object_type_error(format!("\"{}\" is an index", relation.name))),
-        'c' => Err(wrong_object_type_error(format!("\"{}\" is a composite type", relation.name))),
+        RelKind::Index | RelKind::PartitionedIndex => {
+            Err(wrong_object_type_error(format!("\"{}\" is an index", relation.name)))
+        }
+        RelKind::CompositeType => {
+            Err(wrong_object_type_error(format!("\"{}\" is a composite type", relation.name)))
+        }
         _ => Ok(relation),
     }
 }

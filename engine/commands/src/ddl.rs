@@ -77,6 +77,7 @@ pub use upgrades::major_upgrade::upgrade_database;
 pub use views::materialized_view::refresh_materialized_view;
 pub use views::view::create_view;
 
+use redoubt_catalog::RelPersistence;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ObjectName, Persistence};
@@ -88,7 +89,7 @@ pub(crate) struct CreationTarget {
     pub namespace: Oid,
     pub name: String,
     /// The `pg_class.relpersistence` of the relation to be created: `p`, `u` or `t`.
-    pub persistence: char,
+    pub persistence: RelPersistence,
 }
 
 /// Resolves the schema and persistence of a new relation. A relation created in a temporary schema is temporary.
@@ -119,7 +120,7 @@ pub(crate) fn creation_target(
         if persistence == Persistence::Unlogged {
             return Err(wrong("only temporary relations may be created in temporary schemas"));
         }
-        return scope.tx.get_or_create_temp_schema(scope).map(named('t'));
+        return scope.tx.get_or_create_temp_schema(scope).map(named(RelPersistence::Temporary));
     };
     if scope.is_temporary_schema(namespace)? {
         return Err(wrong("cannot create relations in temporary schemas of other sessions"));
@@ -134,8 +135,12 @@ pub(crate) fn creation_target(
             .detail("System catalog modifications are currently disallowed."));
     }
     scope.check_may_create_in(namespace)?;
-    let letter = if persistence == Persistence::Unlogged { 'u' } else { 'p' };
-    Ok(named(letter)(namespace))
+    let stored = if persistence == Persistence::Unlogged {
+        RelPersistence::Unlogged
+    } else {
+        RelPersistence::Permanent
+    };
+    Ok(named(stored)(namespace))
 }
 
 /// Whether a type is a domain.

@@ -7,9 +7,8 @@ pub mod pgstattuple;
 pub mod prewarm;
 pub mod rowlocks;
 
-use crate::table_locks::relkind_plural;
 use redoubt_access::Heap;
-use redoubt_catalog::{Index, Relation};
+use redoubt_catalog::{Index, RelKind, Relation};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::{Datum, Oid};
@@ -68,24 +67,28 @@ impl<'a> InspectedRelation<'a> {
             return Ok(None);
         }
         let heap = self.scope.open(self.table.oid)?.heap;
-        if self.relation.kind == 't' { heap.overflow_fork() } else { Ok(Some(heap)) }
+        if self.relation.kind == RelKind::ToastTable { heap.overflow_fork() } else { Ok(Some(heap)) }
     }
 
     /// Returns the index, or `None` if the relation is a partitioned index or not an index.
     fn index(&self) -> PgResult<Option<Arc<Index>>> {
-        Ok(self.scope.catalog().index_by_oid(self.relation.oid)?.filter(|_| self.relation.kind == 'i'))
+        Ok(self
+            .scope
+            .catalog()
+            .index_by_oid(self.relation.oid)?
+            .filter(|_| self.relation.kind == RelKind::Index))
     }
 
     fn check_kind(
         &self,
-        allowed: &str,
+        allowed: &[RelKind],
         code: SqlState,
         message: impl FnOnce(&str) -> String,
     ) -> PgResult<()> {
-        if allowed.contains(self.relation.kind) {
+        if allowed.contains(&self.relation.kind) {
             return Ok(());
         }
-        let detail = format!("This operation is not supported for {}.", relkind_plural(self.relation.kind));
+        let detail = self.relation.kind.unsupported_detail();
         Err(PgError::new(code, message(&self.relation.name)).detail(detail))
     }
 }

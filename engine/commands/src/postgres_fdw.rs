@@ -9,8 +9,8 @@ pub use connections::RemoteConnections;
 pub(crate) use import::table_definitions;
 pub use options::validate_options;
 use redoubt_analyze::query::CommandType;
-use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgForeignServer;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ForeignChange, ForeignScanProgress, ForeignScanRequest, RemoteCursor};
 use redoubt_functions::{Datum, Oid, io, parse_bool, quote_literal, types};
@@ -135,7 +135,7 @@ pub(crate) fn truncate(
 ) -> PgResult<()> {
     let foreign = tables
         .iter()
-        .filter(|table| table.kind == 'f')
+        .filter(|table| table.kind == RelKind::ForeignTable)
         .map(|table| OpenForeignTable::open(scope, table.oid, 0));
     let mut foreign = foreign.collect::<PgResult<Vec<_>>>()?;
     foreign.sort_by_key(|table| table.server.oid);

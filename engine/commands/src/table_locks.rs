@@ -1,9 +1,9 @@
 //! LOCK TABLE (PostgreSQL's src/backend/commands/lockcmds.c).
 
 use redoubt_analyze::{AnalyzeContext, Params, analyze_to_resolve_names, visit};
-use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::names::quote_identifier;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{self as ast, RelationName};
@@ -49,9 +49,9 @@ fn lock_named_table(tx: Transaction<'_>, name: &RelationName, request: TableLock
     loop {
         let scope = StatementScope::with_latest_snapshot(tx)?;
         let (seen, found) = (scope.catalog_lsn(), scope.require_relation_by_name(&name.name)?);
-        if !matches!(found.kind, 'r' | 'p' | 'v') {
+        if !matches!(found.kind, RelKind::Table | RelKind::PartitionedTable | RelKind::View) {
             let message = format!("cannot lock relation \"{}\"", found.name);
-            let detail = format!("This operation is not supported for {}.", relkind_plural(found.kind));
+            let detail = found.kind.unsupported_detail();
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
         }
         check_and_lock(&scope, &found, tx.session_info.user_oid(), request)?;
@@ -60,7 +60,7 @@ fn lock_named_table(tx: Transaction<'_>, name: &RelationName, request: TableLock
             continue;
         }
         match found.kind {
-            'v' => lock_view_relations(&scope, &found, request)?,
+            RelKind::View => lock_view_relations(&scope, &found, request)?,
             _ if name.inherit => lock_descendant_tables(&scope, &found, request)?,
             _ => {}
         }
@@ -116,7 +116,7 @@ fn lock_view_relations(
             continue;
         }
         let Some(relation) = scope.catalog().relation_by_oid(relid)? else { continue };
-        if matches!(relation.kind, 'r' | 'p' | 'v') {
+        if matches!(relation.kind, RelKind::Table | RelKind::PartitionedTable | RelKind::View) {
             let role = if reads_as == 0 { scope.session_info().user_oid() } else { reads_as };
             check_and_lock(scope, &relation, role, request)?;
             if !only {
@@ -137,7 +137,7 @@ fn check_and_lock(
     if !catalog.is_superuser(role)? {
         let held = catalog.privileges_on_relation(role, relation)?;
         if held.intersection(privileges_for_lock_mode(request.mode)).is_empty() {
-            let word = if relation.kind == 'v' { "view" } else { "table" };
+            let word = if relation.kind == RelKind::View { "view" } else { "table" };
             let message = format!("permission denied for {word} {}", relation.name);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
@@ -146,7 +146,7 @@ fn check_and_lock(
 }
 
 fn lock_table(tx: Transaction<'_>, relation: &Relation, request: TableLockRequest) -> PgResult<()> {
-    if relation.persistence == 't' {
+    if relation.persistence.is_temporary() {
         tx.txn().mark_used_temp_objects();
     }
     let database = if relation.class.relisshared { 0 } else { tx.session_info.database };
@@ -156,21 +156,6 @@ fn lock_table(tx: Transaction<'_>, relation: &Relation, request: TableLockReques
         return Err(PgError::new(code::LOCK_NOT_AVAILABLE, message));
     }
     Ok(())
-}
-
-/// Returns the plural name of a relation kind, for error messages.
-pub(crate) fn relkind_plural(kind: char) -> &'static str {
-    match kind {
-        'p' => "partitioned tables",
-        'v' => "views",
-        'i' => "indexes",
-        'I' => "partitioned indexes",
-        'S' => "sequences",
-        't' => "TOAST tables",
-        'm' => "materialized views",
-        'c' => "composite types",
-        _ => "foreign tables",
-    }
 }
 
 /// Returns the privileges that allow locking a table in this mode. Any one of them is enough.

@@ -22,8 +22,8 @@ use crate::options::option_boolean;
 use crate::steps::TransactionSteps;
 use full::vacuum_full;
 use redoubt_access::{AccessMethod, Tid, VacuumOptions, VacuumStats, WorkerCount};
-use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgClass;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
@@ -115,7 +115,10 @@ fn vacuum_target(
     // A system catalog's storage is located by a fixed number before any catalog can be read, so it cannot be replaced.
     let moves = options.full && options.process_main && !is_built_in(target.relid);
     let scope = StatementScope::current(tx)?;
-    let toast = scope.catalog().relation_by_oid(target.relid)?.filter(|relation| relation.kind == 't');
+    let toast = scope
+        .catalog()
+        .relation_by_oid(target.relid)?
+        .filter(|relation| relation.kind == RelKind::ToastTable);
     let owner = toast.map_or(Ok(None), |toast| scope.catalog().owner_of_toast(&toast))?;
     drop(scope);
     let owner =
@@ -179,8 +182,8 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
         let own = scope.session_temp_schema();
         // Skip other sessions' temporary tables.
         classes.retain(|class| {
-            matches!(class.relkind, 'r' | 'm' | 'p')
-                && (class.relpersistence != 't' || own == Some(class.relnamespace))
+            matches!(class.relkind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable)
+                && (!class.relpersistence.is_temporary() || own == Some(class.relnamespace))
         });
         classes.sort_by_key(|class| class.oid);
         let mut permitted = Vec::with_capacity(classes.len());
@@ -199,20 +202,23 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
             let attnums = resolve_column_numbers(&relation, &one.columns)?;
             targets.push(VacuumTarget { relid: relation.oid, name: Some(relation.name.clone()), attnums });
         }
-        if one.only && relation.kind == 'p' && verb == "vacuum" {
+        if one.only && relation.kind == RelKind::PartitionedTable && verb == "vacuum" {
             tx.warn(
                 code::WARNING,
                 format!("VACUUM ONLY of partitioned table \"{}\" has no effect", relation.name),
             );
         }
         // Inheritance children are included only in versions that have ONLY to exclude them.
-        if one.only || (relation.kind != 'p' && !Behavior::VacuumInheritanceChildren.is_enabled()) {
+        if one.only
+            || (relation.kind != RelKind::PartitionedTable
+                && !Behavior::VacuumInheritanceChildren.is_enabled())
+        {
             continue;
         }
         for (part, _) in catalog.all_inheritors(relation.oid)?.into_iter().skip(1) {
             let child = scope.relation(part)?;
             let is_foreign_temporary =
-                child.persistence == 't' && scope.session_temp_schema() != Some(child.namespace);
+                child.persistence.is_temporary() && scope.session_temp_schema() != Some(child.namespace);
             if is_foreign_temporary || !may_maintain(&scope, &child.class, verb)? {
                 continue;
             }
@@ -253,7 +259,7 @@ fn lock_target(
     if !may_maintain(&scope, &relation.class, verb)? {
         return Ok(None);
     }
-    if !matches!(relation.kind, 'r' | 'm' | 'p') {
+    if !matches!(relation.kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable) {
         let message =
             format!("skipping \"{}\" --- cannot {verb} non-tables or special system tables", relation.name);
         tx.warn(code::WRONG_OBJECT_TYPE, message);
@@ -270,7 +276,7 @@ fn vacuum_table(
 ) -> PgResult<Option<String>> {
     let mode = LockMode::ShareUpdateExclusive;
     let Some(relation) = lock_target(tx, target, mode, options, "vacuum")? else { return Ok(None) };
-    if relation.kind == 'p' {
+    if relation.kind == RelKind::PartitionedTable {
         return Ok(Some(String::new()));
     }
     let began = Instant::now();
@@ -281,7 +287,7 @@ fn vacuum_table(
     let trees: PgResult<Vec<Arc<dyn AccessMethod>>> =
         indexes.iter().map(|index| index.open(scope.engine())).collect();
     let trees = trees?;
-    if relation.persistence == 't' && options.parallel_workers > Some(0) && trees.len() > 1 {
+    if relation.persistence.is_temporary() && options.parallel_workers > Some(0) && trees.len() > 1 {
         let reason = "cannot vacuum temporary tables in parallel";
         let message = format!("disabling parallel option of vacuum on \"{}\" --- {reason}", relation.name);
         tx.warn(code::WARNING, message);

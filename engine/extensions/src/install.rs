@@ -10,6 +10,7 @@ mod update;
 
 use crate::Extension;
 use crate::definition::{Argument, BaseType, ExtensionDefinition};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::{
     Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, ObjectDependencies, class,
 };
@@ -105,7 +106,7 @@ impl<'a> Installer<'a> {
             self.create_cast(self.type_oid(source)?, self.type_oid(target)?, 0, 'a')?;
         }
         for (name, columns) in &definition.composites {
-            self.ddl.create_relation(&self.relation_definition('c', name, columns)?)?;
+            self.ddl.create_relation(&self.relation_definition(RelKind::CompositeType, name, columns)?)?;
             self.add_member(class::TYPE, self.type_oid(name)?)?;
         }
         for function in &definition.functions {
@@ -234,7 +235,7 @@ impl<'a> Installer<'a> {
 
     fn relation_definition<'c>(
         &self,
-        kind: char,
+        kind: RelKind,
         name: &str,
         columns: impl IntoIterator<Item = &'c Argument>,
     ) -> PgResult<NewRelation> {

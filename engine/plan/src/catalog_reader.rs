@@ -27,7 +27,9 @@ use crate::foreign::{RemoteStatement, RemoteTable};
 use crate::metadata::*;
 use redoubt_analyze::query::{Call, Expr};
 use redoubt_analyze::{AnalyzeContext, ExpressionTableInfo, Params, analyze_default};
-use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, HNSW, IVFFLAT, Index, Relation, SPGIST};
+use redoubt_catalog::{
+    BRIN, BTREE, CatalogView, GIN, GIST, HASH, HNSW, IVFFLAT, Index, RelKind, Relation, SPGIST,
+};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{self, ExtensionSymbol, VectorIndexMethod};
 use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, collation, gin_class};
@@ -218,7 +220,8 @@ impl<'a> CatalogReader<'a> {
         let predicate = raw
             .map(|raw| redoubt_analyze::analyze_index_predicate(&raw, &shape, self.analyze_context()))
             .transpose()?;
-        let (pages, height) = if relation.kind == 'p' { (0, 0) } else { self.host.index_size(index)? };
+        let (pages, height) =
+            if relation.kind == RelKind::PartitionedTable { (0, 0) } else { self.host.index_size(index)? };
         let deduplicates = index.options.iter().find_map(|option| option.strip_prefix("deduplicate_items="));
         Ok(IndexInfo {
             oid: index.oid,
@@ -270,7 +273,7 @@ impl PlanCatalog for CatalogReader<'_> {
         /// The assumed size of a foreign table.
         const ASSUMED_FOREIGN_TABLE_PAGES: u32 = 10;
         let pages = match relation.kind {
-            'f' => self
+            RelKind::ForeignTable => self
                 .view
                 .foreign_data_wrapper_with_handler(self.view.foreign_table(relation.oid)?.ftserver)
                 .map(|_| ASSUMED_FOREIGN_TABLE_PAGES)?,
@@ -286,7 +289,7 @@ impl PlanCatalog for CatalogReader<'_> {
 
     fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexInfo>>> {
         let relation = self.relation(relid)?;
-        if relation.kind == 'p' {
+        if relation.kind == RelKind::PartitionedTable {
             return Ok(Vec::new());
         }
         let mut all = Vec::new();

@@ -15,6 +15,7 @@ use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::types;
 
@@ -294,7 +295,7 @@ impl Builder<'_> {
         if entry.perms_relid != 0 {
             let relkind = match &entry.kind {
                 RteKind::Relation { relkind, .. } => *relkind,
-                _ => 'v',
+                _ => RelKind::View,
             };
             self.permissions.push(RequiredPrivileges {
                 rt_index: self.ranges.len(),

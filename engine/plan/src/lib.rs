@@ -41,6 +41,7 @@ pub use planner::{
     DISABLE_COST, children, is_null_on_null_input, is_predicate_implied, plan, plan_copy_from,
     prefers_skip_scan_for_array,
 };
+pub use redoubt_catalog::RelKind;
 pub use relabel::{can_relabel, relabel, relabel_keeps_datum};
 pub use row_program::{RowProgram, compile_row_program};
 pub use slot::{Slot, SlotSet};

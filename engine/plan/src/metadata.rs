@@ -8,6 +8,7 @@ use crate::foreign::{RemoteStatement, RemoteTable};
 use crate::partition::{PartitionKey, PartitionLookup};
 use redoubt_analyze::properties::FunctionProperties;
 use redoubt_analyze::query::{Call, Expr, Query};
+use redoubt_catalog::RelKind;
 pub use redoubt_catalog::rows::PgTrigger;
 pub use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
@@ -49,7 +50,7 @@ pub struct MemberTable {
     /// `pg_class.oid`.
     pub relid: Oid,
     /// `pg_class.relkind`.
-    pub relkind: char,
+    pub relkind: RelKind,
     /// Its columns.
     pub desc: TupleDesc,
 }

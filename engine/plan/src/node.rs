@@ -21,6 +21,7 @@ use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, DependentCaches, SubPlan};
 use crate::window::WindowAgg;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Perms, SetOp};
+use redoubt_catalog::RelKind;
 use redoubt_functions::collation::{Collator, ValueOrder};
 use redoubt_functions::{Datum, Oid, ScalarFn, SrfFn};
 use std::sync::Arc;
@@ -165,7 +166,7 @@ pub struct RequiredPrivileges {
     /// The OID of the relation.
     pub relid: Oid,
     /// The relation's `relkind`, for the error message.
-    pub relkind: char,
+    pub relkind: RelKind,
     /// The role whose privileges are checked, or 0 for the current user.
     pub check_as_user: Oid,
     /// Privileges on the whole table.

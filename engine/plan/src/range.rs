@@ -2,6 +2,7 @@
 
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::{ColumnType, Expr, TableSample};
+use redoubt_catalog::RelKind;
 use redoubt_functions::{Oid, TupleDesc};
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ pub enum RangeKind {
         /// The OID of the table.
         relid: Oid,
         /// `pg_class.relkind`.
-        relkind: char,
+        relkind: RelKind,
         /// The table's tuple descriptor.
         desc: TupleDesc,
     },

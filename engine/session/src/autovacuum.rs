@@ -220,7 +220,7 @@ fn enqueue_due_tables(instance: &Arc<Instance>, session: &mut Session, tables: &
     let scope = StatementScope::current(session.tx())?;
     for key in tables {
         let class = scope.catalog().probe::<PgClass>(index_oids::CLASS_OID, &[Datum::Oid(key.1)])?.pop();
-        match class.filter(|class| class.relpersistence != 't') {
+        match class.filter(|class| !class.relpersistence.is_temporary()) {
             None => counters.remove(*key),
             Some(class)
                 if needs_vacuum_or_analyze(instance, &class, &counters.get(*key)) == (false, false) => {}
@@ -236,7 +236,7 @@ fn find_table(session: &mut Session, table: Oid) -> PgResult<Option<Arc<Relation
     session.tx().ensure_transaction()?;
     let relation = StatementScope::current(session.tx())?.catalog().relation_by_oid(table)?;
     session.commit()?;
-    Ok(relation.filter(|relation| relation.persistence != 't'))
+    Ok(relation.filter(|relation| !relation.persistence.is_temporary()))
 }
 
 fn enqueue(instance: &Arc<Instance>, table: TableKey) {

@@ -51,7 +51,8 @@ fn refresh_table(instance: &Arc<Instance>, TableId { database, relation }: Table
         }
         let scope = StatementScope::current(tx)?;
         // A temporary table can only be read by its own session.
-        let Some(table) = scope.catalog().relation_by_oid(relation)?.filter(|table| table.persistence != 't')
+        let Some(table) =
+            scope.catalog().relation_by_oid(relation)?.filter(|table| !table.persistence.is_temporary())
         else {
             return Ok(());
         };

@@ -4,9 +4,9 @@ use crate::functions::session_functions;
 use crate::session::Session;
 use redoubt_access::FetchBuf;
 use redoubt_access::sequence_list::ListedSequence;
-use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::rows::PgSequence;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_commands::sequence::{MAX_ROW_BYTES, SEQUENCE_ROW_TID, SequenceRow, reserve_values};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, CallContext, Datum, Oid, RecordValue, ScalarFn, TupleDesc, types};
@@ -146,7 +146,9 @@ fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
 fn sequence_data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let (last_value, is_called) = match env.scope.try_open_relation(oid, LockMode::AccessShare)? {
-        Some(sequence) if sequence.kind == 'S' && is_readable(env, &sequence, Privileges::SELECT)? => {
+        Some(sequence)
+            if sequence.kind == RelKind::Sequence && is_readable(env, &sequence, Privileges::SELECT)? =>
+        {
             let row = read_row(env, &sequence)?;
             (Datum::Int8(row.last_value), Datum::Bool(row.is_called))
         }
@@ -161,7 +163,8 @@ fn sequence_data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) ->
 fn is_readable(env: &StatementEnv<'_>, sequence: &Relation, any_of: Privileges) -> PgResult<bool> {
     let held = env.catalog.privileges_on_relation(env.session_info.user_oid(), sequence)?;
     Ok(!held.intersection(any_of).is_empty()
-        && (sequence.persistence != 't' || env.scope.session_temp_schema() == Some(sequence.namespace)))
+        && (!sequence.persistence.is_temporary()
+            || env.scope.session_temp_schema() == Some(sequence.namespace)))
 }
 
 static PARAMETERS_TUPLE_DESC: LazyLock<TupleDesc> = LazyLock::new(|| {
@@ -204,7 +207,7 @@ fn open_sequence(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
         env.look_up_with_latest_catalog_fallback(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(
             || PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}")),
         )?;
-    if relation.kind != 'S' {
+    if relation.kind != RelKind::Sequence {
         return Err(cannot_open_error(&relation.name, relation.kind, "is not a sequence"));
     }
     Ok(relation)
@@ -229,7 +232,7 @@ fn check_privileges(env: &StatementEnv<'_>, sequence: &Relation, privileges: Pri
 }
 
 fn check_not_read_only(env: &StatementEnv<'_>, sequence: &Relation, what: &str) -> PgResult<()> {
-    if env.tx.settings.bool(Parameter::TransactionReadOnly) && sequence.class.relpersistence != 't' {
+    if env.tx.settings.bool(Parameter::TransactionReadOnly) && !sequence.class.relpersistence.is_temporary() {
         let message = format!("cannot execute {what} in a read-only transaction");
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }
@@ -260,7 +263,7 @@ fn update_sequence_row(
         increment: sequence_definition(sequence)?.seqincrement,
     };
     match kind {
-        _ if sequence.persistence == 't' => {}
+        _ if sequence.persistence.is_temporary() => {}
         SequenceUpdate::Advance => log_timestamp_record_unless_recent(session.txns().space())?,
         SequenceUpdate::Set => log_current_timestamp_record(session.txns().space())?,
     }
@@ -274,7 +277,7 @@ fn update_sequence_row(
     })?;
     let mut lsn = changed.expect("the row is always written");
     match reservation {
-        _ if sequence.persistence == 't' => return Ok(()),
+        _ if sequence.persistence.is_temporary() => return Ok(()),
         Some(number) => lsn = logged_ahead.required_durable_lsn(entry.node, number, lsn),
         None if kind == SequenceUpdate::Advance => {
             session.sequence_wait_tracker.borrow_mut().last_used_sequence =

@@ -5,7 +5,7 @@ use crate::scope::StatementScope;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{CatalogRow, PgCast, PgClass, PgDatabase, PgEnum, PgIndex, PgTrigger};
-use redoubt_catalog::{Relation, SystemCatalog, WriteStore};
+use redoubt_catalog::{RelKind, Relation, SystemCatalog, WriteStore};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::RequiredPrivileges;
@@ -71,7 +71,7 @@ impl StatementScope<'_> {
                 let (old, new) = (PgClass::from_datums(old)?, PgClass::from_datums(new)?);
                 // A table's storage parameters only affect tuning. An index's parameters affect its pages, so they must
                 // not change.
-                (old.reloptions == new.reloptions || new.relkind == 'r' && !is_built_in(new.oid))
+                (old.reloptions == new.reloptions || new.relkind == RelKind::Table && !is_built_in(new.oid))
                     && new.reltuples.is_finite()
                     && new.relpages >= -1
                     && new.relallvisible >= 0

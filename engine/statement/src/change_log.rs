@@ -10,7 +10,7 @@ use format::{
     ChangeEncoding, Column, Description, Membership, Message, RowChange, Table, Truncation, UserType,
     encode_change, kind,
 };
-use redoubt_catalog::{CatalogState, Relation};
+use redoubt_catalog::{CatalogState, RelKind, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, builtin_type, io};
 use redoubt_page::Lsn;
@@ -86,13 +86,18 @@ impl StatementScope<'_> {
         needs_views: bool,
     ) -> PgResult<Option<EncodedTableDescription>> {
         let (catalog, relation) = (self.catalog(), self.relation(oid)?);
-        let is_logged = if relation.kind == 'm' { needs_views } else { relation.class.is_publishable() };
+        let is_logged =
+            if relation.kind == RelKind::MatView { needs_views } else { relation.class.is_publishable() };
         if !is_logged {
             return Ok(None);
         }
         let table = self.describe_table_for_log(&relation)?;
         let mut description = Description { tables: vec![table.clone()], publications: Vec::new() };
-        for row in catalog.publications()?.iter().filter(|row| row.pubviaroot || relation.kind != 'p') {
+        for row in catalog
+            .publications()?
+            .iter()
+            .filter(|row| row.pubviaroot || relation.kind != RelKind::PartitionedTable)
+        {
             let Some(shown) = catalog.published_target_table(row, &relation)? else { continue };
             let is_whole = catalog.publication_namespace_row(row.oid, shown.namespace)?.is_some();
             let member = catalog.publication_rel_row(row.oid, shown.oid)?.filter(|_| !is_whole);

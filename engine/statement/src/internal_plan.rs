@@ -5,6 +5,7 @@ use crate::plan_cache::CachedPlan;
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::Params;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
@@ -72,7 +73,7 @@ impl StatementScope<'_> {
                 } else if self
                     .catalog()
                     .relation_by_oid(child.inhrelid)?
-                    .is_some_and(|table| table.kind == 'p')
+                    .is_some_and(|table| table.kind == RelKind::PartitionedTable)
                 {
                     parents.push(child.inhrelid);
                 }

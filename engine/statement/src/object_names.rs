@@ -1,7 +1,7 @@
 //! Resolves the object names in statements.
 
 use crate::scope::StatementScope;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{Ident, ObjectName, OpName};
@@ -91,40 +91,23 @@ pub fn relation_display_name(name: &ObjectName) -> String {
 
 /// Builds the error for opening a relation of the wrong kind. In older PostgreSQL versions, the message is the
 /// relation's name followed by `fact`, such as "is an index".
-pub fn cannot_open_error(name: &str, kind: char, fact: &str) -> PgError {
+pub fn cannot_open_error(name: &str, kind: RelKind, fact: &str) -> PgError {
     match redoubt_version::Behavior::CannotOpenRelationMessage.is_enabled() {
         true => PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot open relation \"{name}\""))
-            .detail(unsupported_relkind_detail(kind)),
+            .detail(kind.unsupported_detail()),
         false => PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" {fact}")),
     }
 }
 
-/// Returns the error detail for an operation that is not supported on relations of this kind.
-pub fn unsupported_relkind_detail(kind: char) -> String {
-    let kinds = match kind {
-        'r' => "tables",
-        'i' => "indexes",
-        'S' => "sequences",
-        't' => "TOAST tables",
-        'v' => "views",
-        'm' => "materialized views",
-        'c' => "composite types",
-        'f' => "foreign tables",
-        'p' => "partitioned tables",
-        _ => "partitioned indexes",
-    };
-    format!("This operation is not supported for {kinds}.")
-}
-
 /// Returns the word that messages use for a relation of this kind.
-pub fn relkind_name(kind: char) -> &'static str {
+pub fn relkind_name(kind: RelKind) -> &'static str {
     match kind {
-        'S' => "sequence",
-        'i' | 'I' => "index",
-        'v' => "view",
-        'm' => "materialized view",
-        'c' => "type",
-        'f' => "foreign table",
+        RelKind::Sequence => "sequence",
+        RelKind::Index | RelKind::PartitionedIndex => "index",
+        RelKind::View => "view",
+        RelKind::MatView => "materialized view",
+        RelKind::CompositeType => "type",
+        RelKind::ForeignTable => "foreign table",
         _ => "table",
     }
 }

@@ -9,7 +9,7 @@ use crate::settings::Parameter;
 use redoubt_access::{Heap, TableId, ToastOptions};
 use redoubt_buffer::RelNode;
 use redoubt_catalog::ddl::Ddl;
-use redoubt_catalog::{CatalogState, Relation};
+use redoubt_catalog::{CatalogState, RelKind, Relation};
 use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_exec::OpenTable;
 use redoubt_functions::Oid;
@@ -186,7 +186,7 @@ impl StatementScope<'_> {
         let database = if relation.class.relisshared { 0 } else { self.session_info().database };
         let heap = self.engine().heap(node, TableId { database, relation: relation.oid })?;
         // A table whose persistence changes gets new storage, so mark only the current storage.
-        if relation.persistence == 't' && node == relation.node {
+        if relation.persistence.is_temporary() && node == relation.node {
             heap.mark_temporary();
         }
         Ok(heap)
@@ -210,7 +210,7 @@ impl StatementScope<'_> {
     fn open_table_uncached(&self, oid: Oid, default_compression: char) -> PgResult<OpenTable> {
         let (catalog, relation) =
             (self.catalog(), self.read_locked_relation(oid)?.ok_or_else(|| missing_relation_error(oid))?);
-        if relation.kind == 'f' {
+        if relation.kind == RelKind::ForeignTable {
             catalog.check_foreign_table_writable(&relation, "change or lock rows of")?;
             return Err(PgError::unsupported(format!("this use of foreign table \"{}\"", relation.name)));
         }

@@ -14,7 +14,7 @@ use redoubt_analyze::visit;
 use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::rows::PgLanguage;
-use redoubt_catalog::{CatalogView, Relation};
+use redoubt_catalog::{CatalogView, RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_plan::metadata::IndexInfo;
@@ -56,7 +56,7 @@ impl Transaction<'_> {
                 && is_built_in(permission.relid)
                 && let Some(relation) = scope.catalog().relation_by_oid(permission.relid)?
                 && relation.namespace == PG_CATALOG
-                && relation.kind != 'v'
+                && relation.kind != RelKind::View
                 && !crate::catalog_edits::is_catalog_edit_allowed(&relation, permission)
             {
                 return Err(permission_denied_error(format!(
@@ -307,11 +307,11 @@ fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &RequiredP
         return Ok(());
     }
     let word = match relation.kind {
-        'S' => "sequence",
-        'v' => "view",
-        'm' => "materialized view",
-        'f' => "foreign table",
-        'i' | 'I' => "index",
+        RelKind::Sequence => "sequence",
+        RelKind::View => "view",
+        RelKind::MatView => "materialized view",
+        RelKind::ForeignTable => "foreign table",
+        RelKind::Index | RelKind::PartitionedIndex => "index",
         _ => "table",
     };
     Err(permission_denied_error(format!("permission denied for {word} {}", relation.name)))
@@ -468,7 +468,7 @@ fn writes_only_temp_tables(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<
         .filter(|used| !Privileges(used.perms.0).intersection(WRITE_PRIVILEGES).is_empty())
         .peekable();
     let is_plain = changed.peek().is_some() && plan.rule_plans().is_empty();
-    changed.try_fold(is_plain, |all, used| Ok(all && scope.relation(used.relid)?.persistence == 't'))
+    changed.try_fold(is_plain, |all, used| Ok(all && scope.relation(used.relid)?.persistence.is_temporary()))
 }
 
 impl Transaction<'_> {

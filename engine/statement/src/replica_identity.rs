@@ -5,7 +5,7 @@ use crate::scope::StatementScope;
 use crate::stored_text::read_expression;
 use redoubt_analyze::expr_references;
 use redoubt_analyze::query::{CommandType, MergeCommand};
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::modify::ModifyTable;
 use redoubt_version::Behavior;
@@ -19,8 +19,11 @@ impl StatementScope<'_> {
         }
         let tables = node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.modify_node);
         let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
-        for own in
-            [node].into_iter().chain(tables).chain(leaves).filter(|own| own.write_info.relation.kind == 'r')
+        for own in [node]
+            .into_iter()
+            .chain(tables)
+            .chain(leaves)
+            .filter(|own| own.write_info.relation.kind == RelKind::Table)
         {
             let merges = |command| {
                 own.operation == CommandType::Merge

@@ -9,8 +9,8 @@ use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{Call, Expr, Query, RteKind};
 use redoubt_analyze::visit;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::class;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, types};
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
@@ -54,7 +54,7 @@ impl StatementScope<'_> {
         for oid in self.contained_row_types(made)? {
             // Skip standalone composite types. ALTER TYPE waits for writers of the tables that store the type, so those
             // writers must not wait for it.
-            if !relations.contains(&oid) && self.relation(oid)?.kind != 'c' {
+            if !relations.contains(&oid) && self.relation(oid)?.kind != RelKind::CompositeType {
                 relations.push(oid);
             }
         }
@@ -153,7 +153,7 @@ impl Transaction<'_> {
             if lock.backend.id() == self.session_info.backend.id()
                 && let LockTag::Relation { relation: locked, .. } = lock.tag
                 && let Some(table) = scope.catalog().relation_by_oid(locked)?
-                && matches!(table.kind, 'r' | 'm' | 'p')
+                && matches!(table.kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable)
             {
                 types.push(table.class.reltype);
             }

@@ -12,7 +12,7 @@ use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::RuleSelectOutput;
 use redoubt_functions::{Datum, Oid};
@@ -64,7 +64,7 @@ impl RelationLock {
         relation: Option<&Relation>,
         mode: LockMode,
     ) -> RelationLock {
-        let is_temporary = relation.is_some_and(|relation| relation.persistence == 't');
+        let is_temporary = relation.is_some_and(|relation| relation.persistence.is_temporary());
         let shared = relation.is_some_and(|relation| relation.class.relisshared);
         let database = if shared { 0 } else { scope.session_info().database };
         RelationLock { tag: LockTag::Relation { database, relation: relid }, mode, is_temporary }
@@ -185,7 +185,7 @@ impl<'s> Transaction<'s> {
         }
         for used in plan.permissions.iter().filter(|used| !is_built_in(used.relid)) {
             let relation = scope.relation(used.relid)?;
-            if relation.class.relkind == 'v' {
+            if relation.class.relkind == RelKind::View {
                 let message = format!("access to non-system view \"{}\" is restricted", relation.name);
                 return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }
@@ -407,7 +407,7 @@ impl<'s> Transaction<'s> {
             locks.push(lock);
             lock.acquire(self.txn())
         };
-        let mut views = plan.permissions.iter().filter(|used| used.relkind == 'v').peekable();
+        let mut views = plan.permissions.iter().filter(|used| used.relkind == RelKind::View).peekable();
         for (at, range) in plan.ranges.iter().enumerate() {
             // Lock a view before its tables. Otherwise this could deadlock with a transaction that drops the view in
             // order to alter them.
@@ -548,7 +548,7 @@ impl<'a> BoundParams<'a> {
 /// # Errors
 /// `55000` if it is unpopulated.
 fn check_populated(relation: &Relation) -> PgResult<()> {
-    if relation.class.relispopulated || relation.kind != 'm' {
+    if relation.class.relispopulated || relation.kind != RelKind::MatView {
         return Ok(());
     }
     let message = format!("materialized view \"{}\" has not been populated", relation.name);

@@ -142,7 +142,7 @@ impl Transaction<'_> {
         scope: &StatementScope<'_>,
         relation: &redoubt_catalog::Relation,
     ) -> PgResult<()> {
-        if relation.persistence != 't' || scope.session_temp_schema() == Some(relation.namespace) {
+        if !relation.persistence.is_temporary() || scope.session_temp_schema() == Some(relation.namespace) {
             return Ok(());
         }
         let message = "cannot access temporary tables of other sessions";

@@ -5,7 +5,7 @@ use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::names::scope::make_var;
 use crate::properties::{FunctionProperties, Volatility};
 use crate::query::{Call, CallForm, Expr, Position};
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree as ast;
@@ -43,7 +43,7 @@ impl Analyzer<'_> {
         let Some(&ast::Expr::CurrentOf { ref cursor, pos }) = raw else {
             return self.transform_condition(raw, ParseExprKind::Where, "WHERE");
         };
-        if target.kind == 'v' {
+        if target.kind == RelKind::View {
             return Err(PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
                 "WHERE CURRENT OF on a view is not implemented",

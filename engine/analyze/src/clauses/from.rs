@@ -4,6 +4,7 @@
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::names::scope::NamespaceItem;
 use crate::query::{FromItem, Perms};
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_sql::tree as ast;
 
@@ -78,7 +79,7 @@ impl Analyzer<'_> {
             return self.add_transition_table(&function);
         }
         let relation = self.open_relation(&name.name)?;
-        if relation.kind == 'v' {
+        if relation.kind == RelKind::View {
             return self.expand_view_in_from(&relation, alias);
         }
         let item = self.add_relation(&relation, alias, Perms::SELECT)?;

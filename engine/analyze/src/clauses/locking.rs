@@ -2,6 +2,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::{LockStrength, LockWait, Perms, Query, RowMark, RteKind};
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
@@ -67,7 +68,7 @@ impl Analyzer<'_> {
 
 fn find_locked_materialized_view(query: &Query) -> Option<Oid> {
     query.row_marks.iter().find_map(|mark| match &query.rtable[mark.rt].kind {
-        RteKind::Relation { relid, relkind: 'm', .. } => Some(*relid),
+        RteKind::Relation { relid, relkind: RelKind::MatView, .. } => Some(*relid),
         RteKind::Subquery(inner) => find_locked_materialized_view(inner),
         _ => None,
     })

@@ -2,6 +2,7 @@
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, RteKind, SampleMethod, TableSample};
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
@@ -17,9 +18,15 @@ impl Analyzer<'_> {
         position: usize,
     ) -> PgResult<TableSample> {
         let entry = self.current_level().rtable.last();
-        if !entry
-            .is_some_and(|entry| matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'm' | 'p', .. }))
-        {
+        if !entry.is_some_and(|entry| {
+            matches!(
+                entry.kind,
+                RteKind::Relation {
+                    relkind: RelKind::Table | RelKind::MatView | RelKind::PartitionedTable,
+                    ..
+                }
+            )
+        }) {
             let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
         }

@@ -12,7 +12,7 @@ use crate::statements::statement::{AnalyzeContext, analyze_to_resolve_names};
 use crate::stored::StoredBound;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
-use redoubt_catalog::{Index, IndexColumn, Relation};
+use redoubt_catalog::{Index, IndexColumn, RelKind, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use std::fmt::Write;
@@ -241,7 +241,7 @@ impl<'a> DeparseContext<'a> {
             "CREATE {}INDEX {} ON {}{table_name} {}",
             if index.row.indisunique { "UNIQUE " } else { "" },
             quote_identifier(&index.name),
-            if class.kind == 'I' { "ONLY " } else { "" },
+            if class.kind == RelKind::PartitionedIndex { "ONLY " } else { "" },
             self.deparse_index_body(index, &[])?
         ))
     }

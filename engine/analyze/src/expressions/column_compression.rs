@@ -3,6 +3,7 @@
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Call, Expr, Query, RteKind, Var};
+use redoubt_catalog::RelKind;
 use redoubt_functions::{Datum, Oid, types};
 
 const PG_COLUMN_COMPRESSION_OID: Oid = 2121;
@@ -25,8 +26,11 @@ impl Analyzer<'_> {
                     | ParseExprKind::GroupBy
                     | ParseExprKind::OrderBy
             )
-            && let RteKind::Relation { relkind: 'r' | 'm' | 'p', desc, .. } =
-                &self.enclosing_level(var.levels_up).rtable[var.rt].kind
+            && let RteKind::Relation {
+                relkind: RelKind::Table | RelKind::MatView | RelKind::PartitionedTable,
+                desc,
+                ..
+            } = &self.enclosing_level(var.levels_up).rtable[var.rt].kind
         {
             args.extend([(-6, types::OID), (-1, types::TID)].map(|(attno, type_oid)| {
                 Expr::Var(Var { attno, type_oid, typmod: -1, collation: 0, ..var })

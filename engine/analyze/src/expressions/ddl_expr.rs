@@ -7,7 +7,7 @@ use crate::query::{CallForm, ColumnType, Expr, Position, RteKind, Var};
 use crate::statements::statement::AnalyzeContext;
 use crate::types::coerce::CoercionContext;
 use crate::visit;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc, types};
 use redoubt_sql::tree as ast;
@@ -342,7 +342,8 @@ impl Analyzer<'_> {
         let attrs = &table.desc.attrs;
         let names = attrs.iter().map(|a| if a.dropped { "".into() } else { a.name.clone() }).collect();
         let columns: Vec<ColumnType> = attrs.iter().map(crate::statements::assign::column_type).collect();
-        let kind = RteKind::Relation { relid: table.relid, relkind: 'r', desc: table.desc.clone() };
+        let kind =
+            RteKind::Relation { relid: table.relid, relkind: RelKind::Table, desc: table.desc.clone() };
         let mut item = self.add_range_table_entry(kind, &table.name, names, columns, None)?;
         item.row_type = if table.row_type == 0 { types::RECORD } else { table.row_type };
         self.current_level().scope.items.push(item);

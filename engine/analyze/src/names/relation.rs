@@ -4,7 +4,7 @@
 use crate::analyzer::Analyzer;
 use crate::names::scope::NamespaceItem;
 use crate::query::{ColumnType, Perms, Query, RangeTblEntry, RteKind};
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
@@ -35,9 +35,9 @@ impl Analyzer<'_> {
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(position))
         };
         match relation.kind {
-            'i' | 'I' => wrong("an index"),
-            't' => Err(PgError::unsupported("reading or changing a TOAST table")),
-            'c' => wrong("a composite type"),
+            RelKind::Index | RelKind::PartitionedIndex => wrong("an index"),
+            RelKind::ToastTable => Err(PgError::unsupported("reading or changing a TOAST table")),
+            RelKind::CompositeType => wrong("a composite type"),
             _ => Ok(relation),
         }
     }

@@ -4,6 +4,7 @@
 use crate::analyzer::{Analyzer, ParseExprKind, QueryLevel};
 use crate::query::{ColumnType, Expr, Perms, Position, RangeTblEntry, RteKind, Var};
 use crate::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
@@ -292,8 +293,7 @@ impl Analyzer<'_> {
         }
         let table =
             level.scope.target_rt.filter(|_| entry.is_old_or_new()).map_or(entry, |rt| &level.rtable[rt]);
-        let has_system_columns =
-            matches!(table.kind, RteKind::Relation { relkind, .. } if !matches!(relkind, 'c' | 'v'));
+        let has_system_columns = matches!(table.kind, RteKind::Relation { relkind, .. } if !matches!(relkind, RelKind::CompositeType | RelKind::View));
         let Some(attno) = system_attno(name).filter(|_| has_system_columns) else { return Ok(None) };
         if attno != TABLEOID_ATTNO {
             let refuse = |message: String| {

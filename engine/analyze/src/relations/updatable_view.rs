@@ -14,7 +14,7 @@ use crate::rewrite::{add_qual, rule_event_code};
 use crate::statements::assign::{TargetColumn, make_assignment_entry};
 use crate::statements::partial_assignment::AssignmentPath;
 use crate::visit;
-use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
+use redoubt_catalog::{RelKind, Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
 
@@ -221,13 +221,13 @@ impl Analyzer<'_> {
         columns: Vec<i16>,
     ) -> bool {
         let mut rules = relation.rules.iter().filter(|rule| rule.ev_type == rule_event_code(command));
-        if matches!(relation.kind, 'r' | 'p')
+        if matches!(relation.kind, RelKind::Table | RelKind::PartitionedTable)
             || rules.any(|rule| rule.is_instead && &*rule.ev_qual == EMPTY_EV_QUAL)
             || triggers && has_instead_trigger(relation, command)
         {
             return true;
         }
-        let step = (relation.kind == 'v')
+        let step = (relation.kind == RelKind::View)
             .then(|| self.in_new_level(|analyzer| analyzer.map_view_to_base(relation, command, &[command])));
         let Some(Ok(step)) = step else { return false };
         let known = columns.into_iter().filter(|attno| *attno as usize <= step.columns.len());
@@ -403,7 +403,7 @@ pub(crate) fn has_instead_trigger(view: &Relation, command: CommandType) -> bool
 pub fn not_updatable_reason(query: &Query) -> Option<&'static str> {
     let single = matches!(query.jointree.items.as_slice(), [FromItem::Rte(rt)]
     if match &query.rtable[*rt].kind {
-        RteKind::Relation { relkind, .. } => matches!(relkind, 'r' | 'p' | 'f'),
+        RteKind::Relation { relkind, .. } => matches!(relkind, RelKind::Table | RelKind::PartitionedTable | RelKind::ForeignTable),
         RteKind::Subquery(_) => query.rtable[*rt].perms_relid != 0,
         _ => false,
     });

@@ -13,7 +13,7 @@ use crate::relations::updatable_view::{row_type, substitute_view_column};
 use crate::statements::assign::column_type;
 use crate::types::coerce::make_const;
 use crate::visit;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_version::Behavior;
@@ -154,7 +154,7 @@ impl Analyzer<'_> {
         if statement.command == CommandType::Insert || !(reads_rows || filters) {
             entry.security_quals.clear();
             statement.jointree.items.retain(|item| *item != FromItem::Rte(target));
-        } else if relation.kind == 'v' {
+        } else if relation.kind == RelKind::View {
             self.expand_target_view(entry, target, relation)?;
         } else if relation.class.relrowsecurity && !entry.security_quals.is_empty() {
             return Err(PgError::unsupported(

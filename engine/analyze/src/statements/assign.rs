@@ -7,7 +7,7 @@ use crate::query::{Call, Expr, Perms, TargetEntry};
 use crate::statements::partial_assignment::AssignmentPath;
 use crate::types::coerce::{CoercionContext, make_const};
 use redoubt_catalog::rows::PgDepend;
-use redoubt_catalog::{Relation, index_oids};
+use redoubt_catalog::{RelKind, Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, types};
 use redoubt_sql::tree as ast;
@@ -43,9 +43,9 @@ impl Analyzer<'_> {
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
         };
         match relation.kind {
-            'S' => return cannot("sequence"),
-            't' => return cannot("TOAST relation"),
-            'm' => return cannot("materialized view"),
+            RelKind::Sequence => return cannot("sequence"),
+            RelKind::ToastTable => return cannot("TOAST relation"),
+            RelKind::MatView => return cannot("materialized view"),
             _ => {}
         }
         let item = self.add_relation(&relation, name.alias.as_ref(), perms)?;

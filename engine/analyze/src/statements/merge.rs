@@ -10,7 +10,7 @@ use crate::query::{
 };
 use crate::statements::assign::make_assignment_entry;
 use crate::statements::partial_assignment::merge_assignments;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
@@ -45,17 +45,13 @@ impl Analyzer<'_> {
             self.transform_with_clause(with)?;
         }
         let perms = required_privileges(&raw.whens)?;
-        let kinds = match self.open_relation(&raw.relation.name)?.kind {
-            'v' if !Behavior::ExtendedMerge.is_enabled() => Some("views"),
-            'm' => Some("materialized views"),
-            'S' => Some("sequences"),
-            'f' => Some("foreign tables"),
-            _ => None,
-        };
-        if let Some(kinds) = kinds {
+        let kind = self.open_relation(&raw.relation.name)?.kind;
+        if matches!(kind, RelKind::MatView | RelKind::Sequence | RelKind::ForeignTable)
+            || kind == RelKind::View && !Behavior::ExtendedMerge.is_enabled()
+        {
             let message =
                 format!("cannot execute MERGE on relation \"{}\"", raw.relation.name.last_part().name);
-            let detail = format!("This operation is not supported for {kinds}.");
+            let detail = kind.unsupported_detail();
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail));
         }
         let (relation, target) = self.open_target_table(&raw.relation, perms)?;
@@ -162,7 +158,7 @@ impl Analyzer<'_> {
         for step in steps {
             let written = merge_assignments(std::mem::take(&mut step.assigned), relation)?;
             step.assigned = match step.command {
-                MergeCommand::Insert if relation.kind == 'v' => {
+                MergeCommand::Insert if relation.kind == RelKind::View => {
                     self.apply_view_defaults(relation, written, None)?
                 }
                 MergeCommand::Insert => {

@@ -11,7 +11,7 @@ use crate::clauses::join::columns::join_columns;
 use crate::query::*;
 use crate::statements::assign::column_type;
 use crate::visit;
-use redoubt_catalog::{CatalogView, Relation};
+use redoubt_catalog::{CatalogView, RelKind, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, TupleDesc, types};
 use redoubt_sql::tree as ast;
@@ -333,7 +333,7 @@ impl Analyzer<'_> {
         let kind = match stored.source {
             StoredRteKind::Relation(relid) => {
                 let relation = self.require_relation(relid)?;
-                if relation.kind == 'v' && target != Some(rt) {
+                if relation.kind == RelKind::View && target != Some(rt) {
                     self.expand_view_in_from(&relation, None)?;
                 } else {
                     self.add_relation(&relation, None, Perms::default())?;

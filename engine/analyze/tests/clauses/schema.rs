@@ -4,7 +4,7 @@ use redoubt_catalog::ddl::{
     Ddl, DeletionBehavior, NewColumn, NewConstraint, NewIndex, NewIndexColumn, NewRelation, NewSequence,
 };
 use redoubt_catalog::rows::PgSequence;
-use redoubt_catalog::{BTREE, MemoryCatalog};
+use redoubt_catalog::{BTREE, MemoryCatalog, RelKind};
 use redoubt_functions::{Oid, types};
 use std::sync::Arc;
 
@@ -95,13 +95,13 @@ fn parse_column_spec(ddl: &Ddl<'_>, spec: &str) -> NewColumn {
 }
 
 fn create_table(ddl: &Ddl<'_>, namespace: Oid, name: &str, columns: &[&str]) -> Oid {
-    let mut new = NewRelation::new('r', namespace, name, OWNER_ROLE_OID);
+    let mut new = NewRelation::new(RelKind::Table, namespace, name, OWNER_ROLE_OID);
     new.columns = columns.iter().map(|spec| parse_column_spec(ddl, spec)).collect();
     ddl.create_relation(&new).unwrap()
 }
 
 fn create_view(ddl: &Ddl<'_>, name: &str, columns: &[&str], query: &str) {
-    let mut new = NewRelation::new('v', PUBLIC, name, OWNER_ROLE_OID);
+    let mut new = NewRelation::new(RelKind::View, PUBLIC, name, OWNER_ROLE_OID);
     new.columns = columns.iter().map(|spec| parse_column_spec(ddl, spec)).collect();
     let oid = ddl.create_relation(&new).unwrap();
     ddl.set_view_query(oid, query, &[]).unwrap();
@@ -122,7 +122,7 @@ fn create_sequence(ddl: &Ddl<'_>, name: &str) -> Oid {
         seqcache: 1,
         seqcycle: false,
     };
-    let relation = NewRelation::new('S', PUBLIC, name, OWNER_ROLE_OID);
+    let relation = NewRelation::new(RelKind::Sequence, PUBLIC, name, OWNER_ROLE_OID);
     ddl.create_sequence(&NewSequence { relation, parameters }).unwrap()
 }
 

@@ -2,7 +2,7 @@
 
 use crate::analyze_with_search_path;
 use redoubt_catalog::rows::PgClass;
-use redoubt_catalog::{CatalogView, MemoryCatalog, Relation};
+use redoubt_catalog::{CatalogView, MemoryCatalog, RelKind, Relation};
 
 /// Describes the mismatch in a view, if any.
 fn column_mismatch(catalog: &MemoryCatalog, view: CatalogView<'_>, relation: &Relation) -> Option<String> {
@@ -29,7 +29,7 @@ fn system_view_columns_match_declared_types() {
     let classes: Vec<PgClass> = view.scan().unwrap();
     let mut complaints = Vec::new();
     let mut count = 0;
-    for class in classes.iter().filter(|class| class.relkind == 'v') {
+    for class in classes.iter().filter(|class| class.relkind == RelKind::View) {
         let relation = view.relation_by_oid(class.oid).unwrap().unwrap();
         complaints.extend(column_mismatch(&catalog, view, &relation));
         count += 1;

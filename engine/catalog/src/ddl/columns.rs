@@ -1,6 +1,7 @@
 //! Columns: `pg_attribute` rows and defaults.
 
 use super::{Ddl, DependencyKind, ObjectAddress, class};
+use crate::RelKind;
 use crate::acl::Acl;
 use crate::index_oids as index;
 use crate::relation::make_attmissingval;
@@ -97,12 +98,14 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// `54011` for too many columns, `42701` for conflicting names, `42P16` for a pseudo-type.
-    pub(super) fn check_columns(&self, kind: char, columns: &[NewColumn]) -> PgResult<()> {
+    pub(super) fn check_columns(&self, kind: RelKind, columns: &[NewColumn]) -> PgResult<()> {
         if columns.len() > MAX_COLUMNS {
             return Err(too_many_columns());
         }
         for (at, column) in columns.iter().enumerate() {
-            if !matches!(kind, 'v' | 'c') && system_column(&column.name).is_some() {
+            if !matches!(kind, RelKind::View | RelKind::CompositeType)
+                && system_column(&column.name).is_some()
+            {
                 return Err(system_column_conflict(&column.name));
             }
             if columns[..at].iter().any(|other| other.name == column.name) {
@@ -145,11 +148,12 @@ impl Ddl<'_> {
     }
 
     /// Inserts the `pg_attribute` rows of a new relation, including its system columns.
-    pub(super) fn insert_columns(&self, relation: Oid, kind: char, columns: &[NewColumn]) -> PgResult<()> {
+    pub(super) fn insert_columns(&self, relation: Oid, kind: RelKind, columns: &[NewColumn]) -> PgResult<()> {
         for (at, column) in columns.iter().enumerate() {
             self.insert_column(relation, at as i16 + 1, column)?;
         }
-        if matches!(kind, 'v' | 'c' | 'i' | 'I') {
+        if matches!(kind, RelKind::View | RelKind::CompositeType | RelKind::Index | RelKind::PartitionedIndex)
+        {
             return Ok(());
         }
         for (at, (name, type_oid, len, by_value, align)) in SYSTEM_COLUMNS.iter().enumerate().rev() {
@@ -234,7 +238,7 @@ impl Ddl<'_> {
     }
 
     fn check_new_column_name(&self, relation: Oid, class: &PgClass, name: &str) -> PgResult<()> {
-        if !matches!(class.relkind, 'v' | 'c') && system_column(name).is_some() {
+        if !matches!(class.relkind, RelKind::View | RelKind::CompositeType) && system_column(name).is_some() {
             return Err(system_column_conflict(name));
         }
         let known = self.catalog_view().relation_by_oid(relation)?;

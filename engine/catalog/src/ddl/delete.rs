@@ -6,6 +6,7 @@
 
 use super::describe::object_row;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
+use crate::RelKind;
 use crate::index_oids as index;
 use crate::rows::*;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -457,10 +458,14 @@ impl Ddl<'_> {
             self.store.drop_storage(relation.node)?;
         }
         match relation.kind {
-            'S' => self.remove_all::<PgSequence>(index::SEQUENCE_SEQRELID, &key)?,
-            'p' => self.remove_all::<PgPartitionedTable>(index::PARTITIONED_PARTRELID, &key)?,
-            'i' | 'I' => self.remove_all::<PgIndex>(index::INDEX_INDEXRELID, &key)?,
-            'f' => self.remove_all::<PgForeignTable>(index::FOREIGN_TABLE_RELID, &key)?,
+            RelKind::Sequence => self.remove_all::<PgSequence>(index::SEQUENCE_SEQRELID, &key)?,
+            RelKind::PartitionedTable => {
+                self.remove_all::<PgPartitionedTable>(index::PARTITIONED_PARTRELID, &key)?
+            }
+            RelKind::Index | RelKind::PartitionedIndex => {
+                self.remove_all::<PgIndex>(index::INDEX_INDEXRELID, &key)?
+            }
+            RelKind::ForeignTable => self.remove_all::<PgForeignTable>(index::FOREIGN_TABLE_RELID, &key)?,
             _ => {}
         }
         if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)

@@ -1,6 +1,7 @@
 //! Human-readable object descriptions, as used in dependency messages and by `pg_describe_object`.
 
 use super::{Ddl, ObjectAddress, class};
+use crate::RelKind;
 use crate::index_oids as index;
 use crate::names::quote_identifier;
 use crate::rows::{
@@ -293,17 +294,16 @@ pub(super) fn object_row(
     Ok(found)
 }
 
-pub(super) fn relkind_name(kind: char) -> &'static str {
+pub(super) fn relkind_name(kind: RelKind) -> &'static str {
     match kind {
-        'r' | 'p' => "table",
-        'i' | 'I' => "index",
-        'S' => "sequence",
-        't' => "toast table",
-        'v' => "view",
-        'm' => "materialized view",
-        'c' => "composite type",
-        'f' => "foreign table",
-        _ => "relation",
+        RelKind::Table | RelKind::PartitionedTable => "table",
+        RelKind::Index | RelKind::PartitionedIndex => "index",
+        RelKind::Sequence => "sequence",
+        RelKind::ToastTable => "toast table",
+        RelKind::View => "view",
+        RelKind::MatView => "materialized view",
+        RelKind::CompositeType => "composite type",
+        RelKind::ForeignTable => "foreign table",
     }
 }
 

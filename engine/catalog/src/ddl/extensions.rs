@@ -2,6 +2,7 @@
 
 use super::describe::{class_naming_info, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
+use crate::RelKind;
 use crate::index_oids as index;
 use crate::initial_data;
 use crate::rows::{PgClass, PgDepend, PgExtension, PgInitPrivs, PgLanguage, PgNamespace, PgProc, PgType};
@@ -111,7 +112,10 @@ impl Ddl<'_> {
                     let message = format!("permission denied to create \"pg_catalog.{}\"", row.relname);
                     return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
                 }
-                matches!(row.relkind, 'i' | 'I' | 't' | 'c')
+                matches!(
+                    row.relkind,
+                    RelKind::Index | RelKind::PartitionedIndex | RelKind::ToastTable | RelKind::CompositeType
+                )
             }
             class::TYPE => {
                 has(DependencyKind::Internal)

@@ -2,6 +2,7 @@
 
 use super::relations::class_row;
 use super::{Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, class};
+use crate::RelKind;
 use crate::index_methods::IndexMethod;
 use crate::index_oids as index;
 use crate::relation::Relation;
@@ -86,7 +87,7 @@ impl Ddl<'_> {
             PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {} does not exist", new.table))
         })?;
         self.check_relation_name(table.namespace, &new.name)?;
-        let partitioned = table.kind == 'p';
+        let partitioned = table.kind == RelKind::PartitionedTable;
         let oid = self.allocate_oid()?;
         let columns = self.index_columns(new, &table)?;
         let relation = NewRelation {
@@ -96,14 +97,14 @@ impl Ddl<'_> {
             columns,
             options: new.options.clone(),
             ..NewRelation::new(
-                if partitioned { 'I' } else { 'i' },
+                if partitioned { RelKind::PartitionedIndex } else { RelKind::Index },
                 table.namespace,
                 new.name.clone(),
                 table.owner,
             )
         };
         let mut class = class_row(&relation, oid, 0);
-        if table.kind == 't' {
+        if table.kind == RelKind::ToastTable {
             class.relfilenode = 0;
         } else if !partitioned {
             let kind = self.index_kind(new.method)?;

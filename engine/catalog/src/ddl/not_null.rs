@@ -2,8 +2,8 @@
 //! such rows.
 
 use super::{Ddl, NewConstraint};
-use crate::Relation;
 use crate::rows::{PgAttribute, PgClass, PgType};
+use crate::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
@@ -97,7 +97,10 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn create_missing_not_null_constraints(&self) -> PgResult<()> {
         let mut classes = self.catalog_view().scan::<PgClass>()?;
-        classes.retain(|row| !is_built_in(row.oid) && matches!(row.relkind, 'r' | 'p' | 'f'));
+        classes.retain(|row| {
+            !is_built_in(row.oid)
+                && matches!(row.relkind, RelKind::Table | RelKind::PartitionedTable | RelKind::ForeignTable)
+        });
         let (mut stack, mut done) = (Vec::from_iter(classes.iter().map(|row| row.oid)), HashSet::new());
         stack.sort_unstable_by(|a, b| b.cmp(a));
         while let Some(oid) = stack.pop() {

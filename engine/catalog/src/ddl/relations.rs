@@ -6,6 +6,7 @@ use crate::acl::{Acl, AclObjectKind};
 use crate::index_oids as index;
 use crate::relation::{Relation, has_storage};
 use crate::rows::{PgClass, PgInherits, PgType};
+use crate::{RelKind, RelPersistence};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
@@ -24,11 +25,11 @@ pub struct NewRelation {
     /// The relation's schema.
     pub namespace: Oid,
     /// The kind of relation (`pg_class.relkind`).
-    pub kind: char,
+    pub kind: RelKind,
     /// The owning role.
     pub owner: Oid,
     /// The `relpersistence`: `p` permanent, `u` unlogged or `t` temporary.
-    pub persistence: char,
+    pub persistence: RelPersistence,
     /// The access method of a table or materialized view. 0 for other kinds.
     pub method: Oid,
     /// The tablespace, or 0 for the database's default.
@@ -47,15 +48,19 @@ pub struct NewRelation {
 
 impl NewRelation {
     /// Returns the definition of a permanent relation of the given kind, with no columns.
-    pub fn new(kind: char, namespace: Oid, name: impl Into<Arc<str>>, owner: Oid) -> Self {
+    pub fn new(kind: RelKind, namespace: Oid, name: impl Into<Arc<str>>, owner: Oid) -> Self {
         NewRelation {
             oid: None,
             name: name.into(),
             namespace,
             kind,
             owner,
-            persistence: 'p',
-            method: if matches!(kind, 'r' | 'm' | 't') { HEAP_METHOD_OID } else { 0 },
+            persistence: RelPersistence::Permanent,
+            method: if matches!(kind, RelKind::Table | RelKind::MatView | RelKind::ToastTable) {
+                HEAP_METHOD_OID
+            } else {
+                0
+            },
             tablespace: 0,
             columns: Vec::new(),
             options: None,
@@ -67,8 +72,8 @@ impl NewRelation {
 }
 
 /// Whether relations of this kind have a row type. Sequences, TOAST tables and indexes do not.
-fn has_row_type(kind: char) -> bool {
-    !matches!(kind, 'S' | 't' | 'i' | 'I')
+fn has_row_type(kind: RelKind) -> bool {
+    !matches!(kind, RelKind::Sequence | RelKind::ToastTable | RelKind::Index | RelKind::PartitionedIndex)
 }
 
 impl Ddl<'_> {
@@ -112,10 +117,12 @@ impl Ddl<'_> {
     fn initial_relation_acl(&self, new: &NewRelation) -> PgResult<Option<Acl>> {
         match new.kind {
             _ if new.acl.is_some() => Ok(None),
-            'S' => self.initial_acl('S', AclObjectKind::Sequence, new.owner, new.namespace),
-            'r' | 'v' | 'm' | 'p' | 'f' => {
-                self.initial_acl('r', AclObjectKind::Table, new.owner, new.namespace)
-            }
+            RelKind::Sequence => self.initial_acl('S', AclObjectKind::Sequence, new.owner, new.namespace),
+            RelKind::Table
+            | RelKind::View
+            | RelKind::MatView
+            | RelKind::PartitionedTable
+            | RelKind::ForeignTable => self.initial_acl('r', AclObjectKind::Table, new.owner, new.namespace),
             _ => Ok(None),
         }
     }
@@ -152,7 +159,7 @@ impl Ddl<'_> {
         };
         self.insert(&row)?;
         let address = ObjectAddress::type_(row_type);
-        if new.kind == 'c' {
+        if new.kind == RelKind::CompositeType {
             // For a standalone composite type, the type is the main object and the relation depends on it internally.
             self.record_dependency(ObjectAddress::relation(relation), address, DependencyKind::Internal)?;
             self.record_dependency(
@@ -169,7 +176,10 @@ impl Ddl<'_> {
     }
 
     fn record_relation_dependencies(&self, new: &NewRelation, oid: Oid) -> PgResult<()> {
-        if matches!(new.kind, 'c' | 't' | 'i' | 'I') {
+        if matches!(
+            new.kind,
+            RelKind::CompositeType | RelKind::ToastTable | RelKind::Index | RelKind::PartitionedIndex
+        ) {
             return Ok(());
         }
         let address = ObjectAddress::relation(oid);
@@ -216,7 +226,7 @@ impl Ddl<'_> {
         if old.reltype != 0 {
             self.rename_type(old.reltype, name)?;
         }
-        if matches!(old.relkind, 'i' | 'I')
+        if old.relkind.is_index()
             && let Some(constraint) = self.constraint_of_index(oid)?
         {
             self.rename_constraint_row(constraint, name)?;
@@ -244,7 +254,7 @@ impl Ddl<'_> {
         }
         self.change_relation(oid, |row| row.relnamespace = namespace)?;
         let schema = |oid| ObjectAddress::new(class::NAMESPACE, oid);
-        if !matches!(old.relkind, 'i' | 'I' | 'c') {
+        if !matches!(old.relkind, RelKind::Index | RelKind::PartitionedIndex | RelKind::CompositeType) {
             self.move_dependency(ObjectAddress::relation(oid), schema(old.relnamespace), schema(namespace))?;
         }
         if old.reltype != 0 {
@@ -264,7 +274,10 @@ impl Ddl<'_> {
             row.relowner = owner;
             row.relacl = acl.clone();
         })?;
-        if !matches!(old.relkind, 'i' | 'I' | 'c' | 't') {
+        if !matches!(
+            old.relkind,
+            RelKind::Index | RelKind::PartitionedIndex | RelKind::CompositeType | RelKind::ToastTable
+        ) {
             let address = ObjectAddress::relation(oid);
             self.change_owner_dependency(address, owner)?;
             if let Some(acl) = &acl {
@@ -313,7 +326,7 @@ impl Ddl<'_> {
         let relation = self.require_relation(oid)?;
         let node = RelNode(self.allocate_oid()?);
         let kind = match relation.kind {
-            'i' => Some(self.index_kind(relation.class.relam)?),
+            RelKind::Index => Some(self.index_kind(relation.class.relam)?),
             _ => None,
         };
         self.store.create_storage(node, oid, kind)?;
@@ -387,10 +400,10 @@ pub(super) fn acl_roles(acl: &Acl) -> Vec<Oid> {
 
 /// Builds the `pg_class` row of a new relation.
 pub(super) fn class_row(new: &NewRelation, oid: Oid, row_type: Oid) -> PgClass {
-    let frozen = u32::from(matches!(new.kind, 'r' | 'm' | 't'));
+    let frozen = u32::from(matches!(new.kind, RelKind::Table | RelKind::MatView | RelKind::ToastTable));
     let (pages, tuples) = match new.kind {
-        'S' => (1, 1.0),
-        'i' => (0, 0.0),
+        RelKind::Sequence => (1, 1.0),
+        RelKind::Index => (0, 0.0),
         _ => (0, -1.0),
     };
     PgClass {
@@ -408,7 +421,7 @@ pub(super) fn class_row(new: &NewRelation, oid: Oid, row_type: Oid) -> PgClass {
         relallvisible: 0,
         relallfrozen: 0,
         reltoastrelid: 0,
-        relhasindex: new.kind == 't',
+        relhasindex: new.kind == RelKind::ToastTable,
         relisshared: false,
         relpersistence: new.persistence,
         relkind: new.kind,
@@ -420,7 +433,11 @@ pub(super) fn class_row(new: &NewRelation, oid: Oid, row_type: Oid) -> PgClass {
         relrowsecurity: false,
         relforcerowsecurity: false,
         relispopulated: true,
-        relreplident: if matches!(new.kind, 'r' | 'm' | 'p') { 'd' } else { 'n' },
+        relreplident: if matches!(new.kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable) {
+            'd'
+        } else {
+            'n'
+        },
         relispartition: new.is_partition,
         relrewrite: 0,
         relfrozenxid: frozen * 3,

@@ -1,6 +1,7 @@
 //! Sequences. Each consists of a single-row relation and its parameters in `pg_sequence`.
 
 use super::{Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, class};
+use crate::RelKind;
 use crate::index_oids as index;
 use crate::rows::PgSequence;
 use redoubt_error::PgResult;
@@ -66,7 +67,7 @@ impl Ddl<'_> {
             let owned =
                 row.classid == class::RELATION && row.objsubid == 0 && matches!(row.deptype, 'a' | 'i');
             let relation = if owned { self.catalog_view().relation_by_oid(row.objid)? } else { None };
-            if relation.is_some_and(|relation| relation.kind == 'S') {
+            if relation.is_some_and(|relation| relation.kind == RelKind::Sequence) {
                 sequences.push((row.objid, row.deptype == 'i'));
             }
         }

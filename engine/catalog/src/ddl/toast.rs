@@ -5,6 +5,7 @@
 use super::{
     Ddl, DeletionBehavior, DependencyKind, NewColumn, NewIndex, NewIndexColumn, NewRelation, ObjectAddress,
 };
+use crate::RelKind;
 use crate::index_oids as index;
 use crate::relation::{PG_TOAST, Relation};
 use crate::rows::{PgClass, PgDepend};
@@ -29,7 +30,7 @@ impl Ddl<'_> {
             method: table.class.relam,
             columns: toast_columns().into(),
             options,
-            ..NewRelation::new('t', PG_TOAST, format!("pg_toast_{}", table.oid), table.owner)
+            ..NewRelation::new(RelKind::ToastTable, PG_TOAST, format!("pg_toast_{}", table.oid), table.owner)
         };
         let toast = self.create_relation(&new)?;
         self.create_toast_index(toast, &new.name)?;
@@ -59,7 +60,8 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn upgrade_old_toast_tables(&self) -> PgResult<()> {
         let classes = self.catalog_view().scan::<PgClass>()?;
-        for toast in classes.iter().filter(|class| class.relkind == 't' && !class.relhasindex) {
+        for toast in classes.iter().filter(|class| class.relkind == RelKind::ToastTable && !class.relhasindex)
+        {
             // Unlike for a new index, set `relhasindex` transactionally, so that a failure rolls it back.
             self.change_relation(toast.oid, |row| row.relhasindex = true)?;
             if toast.relnatts == 0 {

@@ -1,6 +1,7 @@
 //! Views and rewrite rules.
 
 use super::{Ddl, DependencyKind, ObjectAddress, class};
+use crate::RelKind;
 use crate::index_oids as index;
 use crate::rows::PgRewrite;
 use redoubt_error::PgResult;
@@ -54,7 +55,10 @@ impl Ddl<'_> {
         self.drop_toast_table(table)?;
         self.set_tablespace(table.oid, 0)?;
         self.change_relation(table.oid, |row| {
-            (row.relkind, row.relam, row.relfilenode, row.relreplident) = ('v', 0, 0, 'n');
+            row.relkind = RelKind::View;
+            row.relam = 0;
+            row.relfilenode = 0;
+            row.relreplident = 'n';
             (row.relpages, row.reltuples, row.relallvisible, row.relfrozenxid, row.relminmxid) =
                 (0, -1.0, 0, 0, 0);
         })

@@ -6,7 +6,7 @@ use crate::page_store::PageStore;
 use crate::rows::{PgAttribute, PgProc, PgStatistic, PgType};
 use crate::store::WriteStore;
 use crate::system::catalog_by_name;
-use crate::{index_oids, initial_data};
+use crate::{RelKind, index_oids, initial_data};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_version::{PostgresVersion, is_built_in};
@@ -121,7 +121,10 @@ impl BuiltInObjectChanges {
             for (_, row) in matching_rows(store, catalog, |row| changed(row).is_some())? {
                 let own = ObjectAddress::new(*own_class, row[0].as_oid()?);
                 let is_view = own.class == class::RELATION
-                    && store.view().relation_by_oid(own.object)?.is_some_and(|found| found.kind == 'v');
+                    && store
+                        .view()
+                        .relation_by_oid(own.object)?
+                        .is_some_and(|found| found.kind == RelKind::View);
                 if let Some(used) = changed(&row).filter(|_| !is_built_in(own.object) && !is_view) {
                     blockers.push(format!("{}: it uses {}, which changes", describe(own)?, describe(used)?));
                 }

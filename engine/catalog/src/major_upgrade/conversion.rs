@@ -8,7 +8,7 @@ use crate::rows::*;
 use crate::storage_numbers::system_rel_node;
 use crate::store::{WriteStore, scan_rows};
 use crate::system::{SystemCatalog, system_catalog, system_catalogs};
-use crate::{index_oids, initial_data};
+use crate::{RelKind, index_oids, initial_data};
 use redoubt_access::IndexKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
@@ -119,7 +119,7 @@ fn convert_membership(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgA
 pub(super) fn grant_maintain_privilege(store: &PageStore<'_>) -> PgResult<()> {
     let ddl = Ddl::new(store, &[]);
     for (id, row) in scan_rows::<PgClass>(store)? {
-        if let Some(acl) = row.relacl.as_ref().filter(|_| row.relkind != 'S') {
+        if let Some(acl) = row.relacl.as_ref().filter(|_| row.relkind != RelKind::Sequence) {
             ddl.update(
                 id,
                 &row,

@@ -2,6 +2,7 @@
 
 use super::catalog_row;
 use crate::acl::Acl;
+use crate::{RelKind, RelPersistence};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
@@ -24,8 +25,8 @@ catalog_row! {
         reltoastrelid: Oid = OID,
         relhasindex: bool = BOOL,
         relisshared: bool = BOOL,
-        relpersistence: char = CHAR,
-        relkind: char = CHAR,
+        relpersistence: RelPersistence = CHAR,
+        relkind: RelKind = CHAR,
         relnatts: i16 = INT2,
         relchecks: i16 = INT2,
         relhasrules: bool = BOOL,

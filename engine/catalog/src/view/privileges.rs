@@ -1,6 +1,7 @@
 //! Privilege checks: the privileges that a role has on an object, including inherited ones.
 
 use super::CatalogView;
+use crate::RelKind;
 use crate::acl::{Acl, AclObjectKind, Privileges};
 use crate::relation::Relation;
 use crate::rows::{PgClass, PgParameterAcl};
@@ -124,7 +125,8 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn privileges_on_relation(&self, role: Oid, relation: &Relation) -> PgResult<Privileges> {
-        let kind = if relation.kind == 'S' { AclObjectKind::Sequence } else { AclObjectKind::Table };
+        let kind =
+            if relation.kind == RelKind::Sequence { AclObjectKind::Sequence } else { AclObjectKind::Table };
         let acl = relation.class.relacl.as_ref();
         let mut held = self.privileges_on_object(role, kind, relation.owner, acl)?;
         let read = Privileges::SELECT;
@@ -144,8 +146,9 @@ impl CatalogView<'_> {
         if !held.contains(Privileges::MAINTAIN) && self.has_pg_maintain(role)? {
             held = held.union(Privileges::MAINTAIN);
         }
-        let is_catalog =
-            relation.namespace == crate::ddl::PG_CATALOG && is_built_in(relation.oid) && relation.kind != 'v';
+        let is_catalog = relation.namespace == crate::ddl::PG_CATALOG
+            && is_built_in(relation.oid)
+            && relation.kind != RelKind::View;
         if is_catalog && !self.is_superuser(role)? {
             held = held.minus(write.union(Privileges::TRUNCATE));
         }

@@ -1,11 +1,11 @@
 //! Lookups of the publications that include a table.
 
 use super::CatalogView;
-use crate::Relation;
 use crate::cache::{KeyRef, LookupKind};
 use crate::index_oids as index;
 use crate::rows::{PgClass, PgPublication, PgPublicationNamespace, PgPublicationRel};
 use crate::store::scan_rows;
+use crate::{RelKind, RelPersistence, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_version::is_built_in;
@@ -14,7 +14,9 @@ use std::sync::Arc;
 impl PgClass {
     /// Whether this relation can be part of a publication.
     pub fn is_publishable(&self) -> bool {
-        matches!(self.relkind, 'r' | 'p') && self.relpersistence == 'p' && !is_built_in(self.oid)
+        matches!(self.relkind, RelKind::Table | RelKind::PartitionedTable)
+            && self.relpersistence == RelPersistence::Permanent
+            && !is_built_in(self.oid)
     }
 }
 

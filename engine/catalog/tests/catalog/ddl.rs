@@ -6,7 +6,7 @@ mod objects;
 
 use redoubt_catalog::ddl::*;
 use redoubt_catalog::rows::*;
-use redoubt_catalog::{MemoryCatalog, Relation};
+use redoubt_catalog::{MemoryCatalog, RelKind, Relation};
 use redoubt_error::code;
 use redoubt_functions::{Oid, types as t};
 use std::sync::Arc;
@@ -103,7 +103,7 @@ fn create_sample_schema() -> SampleSchema {
     let schema = ddl.create_schema("s", POSTGRES_ROLE, false).unwrap();
     let table_t = create_table_t(&ddl, schema);
     let sequence = |name: &str, type_oid| NewSequence {
-        relation: NewRelation::new('S', schema, name, POSTGRES_ROLE),
+        relation: NewRelation::new(RelKind::Sequence, schema, name, POSTGRES_ROLE),
         parameters: PgSequence {
             seqrelid: 0,
             seqtypid: type_oid,
@@ -121,7 +121,10 @@ fn create_sample_schema() -> SampleSchema {
     let table_u = create_table_u(&ddl, schema, table_t, id_seq, i_seq);
     let columns = vec![int_column("a"), column("b", t::VARCHAR, 14, 100)];
     let view_v = ddl
-        .create_relation(&NewRelation { columns, ..NewRelation::new('v', schema, "v", POSTGRES_ROLE) })
+        .create_relation(&NewRelation {
+            columns,
+            ..NewRelation::new(RelKind::View, schema, "v", POSTGRES_ROLE)
+        })
         .unwrap();
     let mut referenced: Vec<_> = (1..=3).map(|attnum| ObjectAddress::column(table_t, attnum)).collect();
     referenced.push(ObjectAddress::relation(view_v));
@@ -129,8 +132,11 @@ fn create_sample_schema() -> SampleSchema {
     let enum_e = ddl.create_enum(schema, "e", POSTGRES_ROLE, &["x", "y"]).unwrap();
     let domain = create_sample_domain(&ddl, schema);
     let columns = vec![int_column("x"), column("y", t::TEXT, -1, 100)];
-    ddl.create_relation(&NewRelation { columns, ..NewRelation::new('c', schema, "comp", POSTGRES_ROLE) })
-        .unwrap();
+    ddl.create_relation(&NewRelation {
+        columns,
+        ..NewRelation::new(RelKind::CompositeType, schema, "comp", POSTGRES_ROLE)
+    })
+    .unwrap();
     SampleSchema { schema, table_t, table_u, view_v, enum_e, domain, catalog }
 }
 
@@ -142,7 +148,10 @@ fn create_table_t(ddl: &Ddl<'_>, schema: Oid) -> Oid {
         column("d", t::TEXT, -1, 950),
     ];
     let t = ddl
-        .create_relation(&NewRelation { columns, ..NewRelation::new('r', schema, "t", POSTGRES_ROLE) })
+        .create_relation(&NewRelation {
+            columns,
+            ..NewRelation::new(RelKind::Table, schema, "t", POSTGRES_ROLE)
+        })
         .unwrap();
     ddl.add_default(t, 2, "'x'::character varying", &[]).unwrap();
     let check = NewConstraint {
@@ -184,7 +193,10 @@ fn create_table_u(ddl: &Ddl<'_>, schema: Oid, t: Oid, id_seq: Oid, i_seq: Oid) -
         int_column("r"),
     ];
     let u = ddl
-        .create_relation(&NewRelation { columns, ..NewRelation::new('r', schema, "u", POSTGRES_ROLE) })
+        .create_relation(&NewRelation {
+            columns,
+            ..NewRelation::new(RelKind::Table, schema, "u", POSTGRES_ROLE)
+        })
         .unwrap();
     ddl.set_sequence_owner_column(id_seq, Some((u, 1)), false).unwrap();
     ddl.set_sequence_owner_column(i_seq, Some((u, 2)), true).unwrap();

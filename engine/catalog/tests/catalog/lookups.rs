@@ -1,7 +1,7 @@
 //! Tests of every kind of lookup against the initial data. Each runs twice: uncached, then cached.
 
 use redoubt_catalog::rows::*;
-use redoubt_catalog::{BTREE, CatalogView, HASH, MemoryCatalog, SortOperators};
+use redoubt_catalog::{BTREE, CatalogView, HASH, MemoryCatalog, RelKind, SortOperators};
 use redoubt_functions::types as t;
 
 const PG_CATALOG: u32 = 11;
@@ -20,7 +20,7 @@ fn schemas_and_relations_are_found_in_the_catalog() {
         assert_eq!(view.namespace_by_name("public").unwrap().unwrap().oid, PUBLIC_SCHEMA);
         assert!(view.namespace_by_name("nowhere").unwrap().is_none());
         let class = view.relation_by_name(PG_CATALOG, "pg_class").unwrap().unwrap();
-        assert_eq!((class.oid, class.kind, class.desc.len()), (1259, 'r', 33));
+        assert_eq!((class.oid, class.kind, class.desc.len()), (1259, RelKind::Table, 33));
         assert_eq!((class.database, class.table_id().relation), (5, 1259));
         assert_eq!(class.indexes, [2662, 2663, 3455]);
         assert_eq!(class.primary_key, Some(2662));

@@ -8,7 +8,7 @@ mod visibility;
 use redoubt_access::Engine;
 use redoubt_buffer::MemVolume;
 use redoubt_catalog::ddl::*;
-use redoubt_catalog::{Catalog, PageStore, Relation, SessionCatalog, bootstrap};
+use redoubt_catalog::{Catalog, PageStore, RelKind, Relation, SessionCatalog, bootstrap};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types as t};
 use redoubt_txn::{Backend, Isolation, Snapshot, Txn};
@@ -138,7 +138,7 @@ impl Session<'_> {
 /// Returns the definition of a table, as for `CREATE TABLE name (a int, b text)`.
 fn table_definition(name: &str) -> NewRelation {
     let columns = vec![NewColumn::new("a", t::INT4, -1, 0), NewColumn::new("b", t::TEXT, -1, 100)];
-    NewRelation { columns, ..NewRelation::new('r', PUBLIC_SCHEMA, name, SUPERUSER) }
+    NewRelation { columns, ..NewRelation::new(RelKind::Table, PUBLIC_SCHEMA, name, SUPERUSER) }
 }
 
 /// Asserts that every index of every catalog finds exactly the rows that a scan of the catalog returns.

@@ -5,9 +5,9 @@
 use super::{FaultyRows, VisibleRows};
 use redoubt_access::FetchBuf;
 use redoubt_analyze::query::Expr;
-use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{ErrorClass, PgResult};
 use redoubt_functions::{Attribute, Oid};
 use redoubt_plan::metadata::IndexInfo;
@@ -59,7 +59,7 @@ fn wrap_with_expression_settings(rows: &VisibleRows<'_>, statement: &str) -> PgR
 /// Returns a FROM item that selects the table's own rows, without those of inheritance children.
 pub(super) fn from_item_sql(scope: &StatementScope<'_>, table: &Relation) -> PgResult<String> {
     let name = scope.catalog().quote_in_schema(Some(table.namespace), &table.name)?;
-    Ok(if table.kind == 'r' { format!("ONLY {name}") } else { name })
+    Ok(if table.kind == RelKind::Table { format!("ONLY {name}") } else { name })
 }
 
 /// Returns the SQL condition that selects the row versions in `identities`, which are values of [`ROW_IDENTITY_SQL`].
@@ -189,8 +189,10 @@ pub(super) fn delete_conflicts_sql(
     found: &FaultyRows,
 ) -> PgResult<Option<String>> {
     let (catalog, table) = (rows.scope.catalog(), from_item_sql(rows.scope, rows.table)?);
-    if rows.table.kind == 'm' || rows.table.is_built_in() {
-        return Ok((rows.table.kind == 'm').then(|| format!("REFRESH MATERIALIZED VIEW {table};")));
+    if rows.table.kind == RelKind::MatView || rows.table.is_built_in() {
+        return Ok(
+            (rows.table.kind == RelKind::MatView).then(|| format!("REFRESH MATERIALIZED VIEW {table};"))
+        );
     }
     let was_found = faulty_rows_condition(rows, found)?;
     let mut exprs = index.columns[..index.key_column_count]

@@ -14,6 +14,7 @@ use super::options::{ColumnSelection, CopyFormat, CopyOptions, HeaderOption};
 use super::read_ahead::CopyReadAhead;
 use super::tuple_builder::CopyTupleBuilder;
 use redoubt_buffer::RelKey;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{BulkInsert, ExecContext, RowSource, SessionInterface};
 use redoubt_functions::{Attribute, Datum, Env, Oid, io};
@@ -46,8 +47,10 @@ pub(super) fn copy_from(
     let scope = StatementScope::current(tx)?;
     let target = CopyTarget::find(&scope, name, columns, LockMode::RowExclusive)?;
     let is_fillable = match target.relation.kind {
-        'f' if options.freeze => check_may_freeze(&scope, &target),
-        'f' => scope.catalog().check_foreign_table_writable(&target.relation, "insert into"),
+        RelKind::ForeignTable if options.freeze => check_may_freeze(&scope, &target),
+        RelKind::ForeignTable => {
+            scope.catalog().check_foreign_table_writable(&target.relation, "insert into")
+        }
         _ => target.check_relkind_for_copy_from(),
     };
     if let Err(refusal) = is_fillable {
@@ -57,7 +60,7 @@ pub(super) fn copy_from(
         }
         return Err(refusal);
     }
-    if tx.settings.bool(Parameter::TransactionReadOnly) && target.relation.persistence != 't' {
+    if tx.settings.bool(Parameter::TransactionReadOnly) && !target.relation.persistence.is_temporary() {
         let message = "cannot execute COPY FROM in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }
@@ -120,10 +123,10 @@ fn check_may_freeze(scope: &StatementScope<'_>, target: &CopyTarget) -> PgResult
     let (tx, table) = (scope.tx, &target.relation);
     let is_read = tx.host.has_cursors() || tx.is_reading_table(table.oid);
     let (code, reason) = match table.kind {
-        'p' => (code::FEATURE_NOT_SUPPORTED, "on a partitioned table"),
-        'f' => (code::FEATURE_NOT_SUPPORTED, "on a foreign table"),
+        RelKind::PartitionedTable => (code::FEATURE_NOT_SUPPORTED, "on a partitioned table"),
+        RelKind::ForeignTable => (code::FEATURE_NOT_SUPPORTED, "on a foreign table"),
         _ if is_read => (code::INVALID_TRANSACTION_STATE, "because of prior transaction activity"),
-        'r' if is_new_in_subtransaction(scope, table.oid)? => return Ok(()),
+        RelKind::Table if is_new_in_subtransaction(scope, table.oid)? => return Ok(()),
         _ => (
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "because the table was not created or truncated in the current subtransaction",

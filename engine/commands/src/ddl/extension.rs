@@ -15,6 +15,7 @@ pub use versions::VersionGraph;
 use crate::ddl::objects::comment::{check_may_comment, resolve_comment_target};
 use crate::ddl::roles::owner::check_object_owner;
 use install::Installation;
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgExtension;
 use redoubt_error::{PgError, PgResult, code};
@@ -274,7 +275,8 @@ fn move_extension_to_schema(
     }
     // Move tables first, because their sequences move with them.
     let is_sequence = |member: &ObjectAddress| {
-        member.class == class::RELATION && scope.relation(member.object).is_ok_and(|found| found.kind == 'S')
+        member.class == class::RELATION
+            && scope.relation(member.object).is_ok_and(|found| found.kind == RelKind::Sequence)
     };
     let (sequences, others): (Vec<_>, Vec<_>) = members.into_iter().partition(is_sequence);
     for member in others.into_iter().chain(sequences) {

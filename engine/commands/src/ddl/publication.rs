@@ -6,10 +6,10 @@ use crate::ddl::objects::named_object::{check_name_available, unqualified_ref};
 use crate::options::option_boolean;
 use redoubt_analyze::query::{CallForm, Expr};
 use redoubt_analyze::{ParseExprKind, analyze_condition, policy_references, visit};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgPublication, PgPublicationNamespace, PgPublicationRel};
+use redoubt_catalog::{RelKind, RelPersistence, Relation};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{self as ast, DefElem, Ident, ListAction, ObjectType, PublicationObject};
@@ -76,7 +76,7 @@ pub(super) fn set_options(tx: Transaction<'_>, name: &Ident, options: &[DefElem]
         let table = scope.relation(member.prrelid)?;
         let part =
             member.prqual.as_ref().map(|_| "WHERE clause").or(member.prattrs.as_ref().map(|_| "column list"));
-        if let Some(part) = part.filter(|_| table.kind == 'p') {
+        if let Some(part) = part.filter(|_| table.kind == RelKind::PartitionedTable) {
             let message = format!(
                 "cannot set parameter \"{OPTION_VIA_ROOT}\" to false for publication \"{}\"",
                 name.name
@@ -226,7 +226,7 @@ fn listed_tables<'a>(
             let Some(table) = scope.catalog().relation_by_oid(oid)?.filter(|_| seen.insert(oid)) else {
                 continue;
             };
-            if name.inherit && table.kind != 'p' {
+            if name.inherit && table.kind != RelKind::PartitionedTable {
                 tree.extend(scope.catalog().direct_children(oid)?.iter().map(|row| row.inhrelid));
             }
             let Some(other) = listed.insert(oid, ListedTable { table, columns, filter: filter.as_deref() })
@@ -376,7 +376,7 @@ fn publication_rel_row(
 ) -> PgResult<(PgPublicationRel, Vec<ObjectAddress>)> {
     let table = &listed.table;
     check_publishable(scope, table)?;
-    let is_split = table.kind == 'p' && !publication.pubviaroot;
+    let is_split = table.kind == RelKind::PartitionedTable && !publication.pubviaroot;
     let mut row = PgPublicationRel {
         oid: 0,
         prpubid: publication.oid,
@@ -429,11 +429,11 @@ fn check_publishable(scope: &StatementScope<'_>, table: &Relation) -> PgResult<(
     let not_for = |kind| format!("This operation is not supported for {kind} tables.");
     let detail = match table.persistence {
         _ if table.class.is_publishable() => return Ok(()),
-        _ if !matches!(table.kind, 'r' | 'p') => {
-            redoubt_statement::object_names::unsupported_relkind_detail(table.kind)
+        _ if !matches!(table.kind, RelKind::Table | RelKind::PartitionedTable) => {
+            table.kind.unsupported_detail()
         }
-        't' => not_for("temporary"),
-        'u' => not_for("unlogged"),
+        RelPersistence::Temporary => not_for("temporary"),
+        RelPersistence::Unlogged => not_for("unlogged"),
         _ => not_for("system"),
     };
     Err(invalid_parameter_error(format!("cannot add relation \"{}\" to publication", table.name))

@@ -3,7 +3,7 @@
 use super::{InspectedRelation, block_range, check_not_null, invalid_parameter_error, with_locked_relation};
 use crate::ddl::index_builds::index_build::with_sorted_keys;
 use redoubt_access::{BTree, HeapCheckOptions, HeapCorruption, RowVersionScan, TreeCheckOptions};
-use redoubt_catalog::{BTREE, GIN, Index, IndexMethod};
+use redoubt_catalog::{BTREE, GIN, Index, IndexMethod, RelKind};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::{Datum, Oid};
@@ -58,7 +58,7 @@ pub fn check_gin_index(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
 
 fn require_valid_index(target: &InspectedRelation<'_>, method: Oid, kind: &str) -> PgResult<Arc<Index>> {
     let name = &target.relation.name;
-    if !matches!(target.relation.kind, 'i' | 'I') {
+    if !target.relation.kind.is_index() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index")));
     }
     let Some(index) = target.index()?.filter(|index| IndexMethod::implementation_oid(index.method) == method)
@@ -131,9 +131,11 @@ pub fn verify_heap(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Vec<HeapCorr
         }
     };
     with_locked_relation(tx, args[0].as_oid()?, |target| {
-        target.check_kind("rmtS", code::WRONG_OBJECT_TYPE, |name| {
-            format!("cannot check relation \"{name}\"")
-        })?;
+        target.check_kind(
+            &[RelKind::Table, RelKind::MatView, RelKind::ToastTable, RelKind::Sequence],
+            code::WRONG_OBJECT_TYPE,
+            |name| format!("cannot check relation \"{name}\""),
+        )?;
         let mut found: Vec<HeapCorruption> = Vec::new();
         let Some(heap) = target.heap()?.filter(|heap| heap.nblocks() > 0) else { return Ok(found) };
         let check = HeapCheckOptions {

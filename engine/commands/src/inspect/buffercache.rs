@@ -3,6 +3,7 @@
 
 use super::{invalid_parameter_error, with_locked_relation};
 use redoubt_buffer::{BufferPool, BufferState, Fork, PageId, RelKey};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::database_relations;
 use redoubt_catalog::rows::{PgClass, PgDatabase};
 use redoubt_error::{PgError, PgResult, code};
@@ -89,13 +90,13 @@ pub fn evict_all(tx: Transaction<'_>) -> PgResult<Vec<Datum>> {
 pub fn evict_relation(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     check_superuser(tx, "pg_buffercache_evict_relation")?;
     with_locked_relation(tx, oid, |target| {
-        if target.relation.persistence == 't' {
+        if target.relation.persistence.is_temporary() {
             return Err(invalid_parameter_error(
                 "relation uses local buffers, pg_buffercache_evict_relation() is intended to be used for shared buffers only",
             ));
         }
         let (cached, mut own) = (cached_pages(tx), Vec::new());
-        let is_toast = target.relation.kind == 't';
+        let is_toast = target.relation.kind == RelKind::ToastTable;
         let owner = if is_toast { &target.table } else { &target.relation };
         for fork in
             Fork::ALL.into_iter().filter(|fork| owner.has_storage() && (*fork == Fork::Overflow) == is_toast)

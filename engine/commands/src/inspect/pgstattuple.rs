@@ -2,7 +2,7 @@
 
 use super::{InspectedRelation, with_locked_relation};
 use redoubt_access::{IndexKind, RelationPageStats};
-use redoubt_catalog::{BTREE, GIN, HASH, Index, IndexMethod};
+use redoubt_catalog::{BTREE, GIN, HASH, Index, IndexMethod, RelKind};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::transaction::Transaction;
@@ -18,7 +18,11 @@ const GIN_VERSION: Datum = Datum::Int4(2);
 pub fn tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_locked_relation(tx, oid, |target| {
         let refusal = |name: &str| format!("cannot get tuple-level statistics for relation \"{name}\"");
-        target.check_kind("rmtSi", code::FEATURE_NOT_SUPPORTED, refusal)?;
+        target.check_kind(
+            &[RelKind::Table, RelKind::MatView, RelKind::ToastTable, RelKind::Sequence, RelKind::Index],
+            code::FEATURE_NOT_SUPPORTED,
+            refusal,
+        )?;
         collect_page_stats(target).map(|census| space_usage(&census))
     })
 }
@@ -26,9 +30,11 @@ pub fn tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
 /// Implements `pgstattuple_approx`. Unlike in PostgreSQL, it reads every page.
 pub fn approximate_tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_locked_relation(tx, oid, |target| {
-        target.check_kind("rmt", code::FEATURE_NOT_SUPPORTED, |name| {
-            format!("relation \"{name}\" is of wrong relation kind")
-        })?;
+        target.check_kind(
+            &[RelKind::Table, RelKind::MatView, RelKind::ToastTable],
+            code::FEATURE_NOT_SUPPORTED,
+            |name| format!("relation \"{name}\" is of wrong relation kind"),
+        )?;
         let census = collect_page_stats(target)?;
         let mut values = space_usage(&census);
         values.insert(1, Datum::Float8(if census.block_count == 0 { 0.0 } else { 100.0 }));
@@ -84,9 +90,11 @@ pub fn gin_index_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
 /// Implements `pg_relpages`.
 pub fn relation_pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
     with_locked_relation(tx, oid, |target| {
-        target.check_kind("rmtSi", code::WRONG_OBJECT_TYPE, |name| {
-            format!("cannot get page count of relation \"{name}\"")
-        })?;
+        target.check_kind(
+            &[RelKind::Table, RelKind::MatView, RelKind::ToastTable, RelKind::Sequence, RelKind::Index],
+            code::WRONG_OBJECT_TYPE,
+            |name| format!("cannot get page count of relation \"{name}\""),
+        )?;
         let blocks = match target.index()? {
             Some(_) if !target.relation.has_storage() => 0,
             Some(index) => index.open(target.scope.engine())?.nblocks(),

@@ -3,6 +3,7 @@
 use super::{block_range, check_not_null, invalid_parameter_error, with_locked_relation};
 use redoubt_access::visit_blocks;
 use redoubt_buffer::{AccessHint, Fork, RelKey};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::acl::Privileges;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -26,7 +27,7 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
             .privileges_on_relation(tx.session_info.user_oid(), &target.table)?
             .contains(Privileges::SELECT)
         {
-            let kind = if relation.kind == 'i' { "index" } else { "table" };
+            let kind = if relation.kind == RelKind::Index { "index" } else { "table" };
             return Err(PgError::new(
                 code::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied for {kind} {}", relation.name),
@@ -34,7 +35,7 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
         let missing = || invalid_parameter_error(format!("fork \"{name}\" does not exist for this relation"));
         let (node, fork) = match name {
-            "main" if relation.kind == 't' => (target.table.node, Fork::Overflow),
+            "main" if relation.kind == RelKind::ToastTable => (target.table.node, Fork::Overflow),
             "main" => (relation.node, Fork::Main),
             "fsm" => (relation.node, Fork::FreeSpace),
             "vm" => (relation.node, Fork::Visibility),

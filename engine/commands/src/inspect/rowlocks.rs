@@ -3,6 +3,7 @@
 
 use super::with_locked_relation;
 use redoubt_access::Locker;
+use redoubt_catalog::RelKind;
 use redoubt_catalog::acl::Privileges;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum, Oid, TidValue, memory, types};
@@ -26,8 +27,8 @@ pub fn locked_rows(scope: &StatementScope<'_>, oid: Oid) -> PgResult<Vec<Vec<Dat
         let (catalog, name) = (target.scope.catalog(), &target.relation.name);
         let wrong_kind = |what| PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is {what}"));
         match target.relation.kind {
-            'r' => {}
-            'p' => {
+            RelKind::Table => {}
+            RelKind::PartitionedTable => {
                 return Err(
                     wrong_kind("a partitioned table").detail("Partitioned tables do not contain rows.")
                 );

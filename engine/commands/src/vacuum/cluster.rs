@@ -8,7 +8,7 @@ use crate::ddl::tables::truncate::check_not_in_use;
 use crate::steps::TransactionSteps;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgIndex;
-use redoubt_catalog::{Index, IndexMethod, Relation};
+use redoubt_catalog::{Index, IndexMethod, RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
@@ -30,13 +30,16 @@ pub fn cluster_table(
     let named = StatementScope::current(tx)?.require_relation_by_name(name)?;
     crate::ddl::tables::toast::lock_owning_table(tx, name, owning_table_lock_mode(named.oid))?;
     let table = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
-    if !matches!(table.kind, 'r' | 'm' | 'p' | 't') {
+    if !matches!(
+        table.kind,
+        RelKind::Table | RelKind::MatView | RelKind::PartitionedTable | RelKind::ToastTable
+    ) {
         let message = format!("\"{}\" is not a table or materialized view", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     let scope = StatementScope::current(tx)?;
     check_may_maintain(&scope, &table)?;
-    if table.kind != 't' {
+    if table.kind != RelKind::ToastTable {
         check_not_system(&table)?;
     }
     let index = match index {
@@ -44,7 +47,7 @@ pub fn cluster_table(
         None => previously_clustered_index(&scope, &table)?,
     };
     drop(scope);
-    if table.kind == 'p' {
+    if table.kind == RelKind::PartitionedTable {
         return cluster_partitions(tx, verbose, &index);
     }
     cluster_by_index(tx, verbose, &table, &index)
@@ -58,7 +61,7 @@ fn cluster_partitions(tx: Transaction<'_>, verbose: bool, index: &Index) -> PgRe
         let scope = StatementScope::current(tx)?;
         let Some(part) = scope.catalog().index_by_oid(part)? else { continue };
         let partition = scope.relation(part.table)?;
-        if partition.kind == 'r' && may_cluster(&scope, &partition)? {
+        if partition.kind == RelKind::Table && may_cluster(&scope, &partition)? {
             tx.lock_relation(&scope, partition.oid, LockMode::AccessExclusive)?;
             drop(scope);
             cluster_by_index(tx, verbose, &partition, &part)?;
@@ -78,7 +81,7 @@ pub fn cluster_all(steps: &mut dyn TransactionSteps, verbose: bool) -> PgResult<
     let mut tables = Vec::new();
     for index in indexes {
         let table = scope.catalog().relation_by_oid(index.indrelid)?;
-        let Some(table) = table.filter(|table| table.kind != 'p') else { continue };
+        let Some(table) = table.filter(|table| table.kind != RelKind::PartitionedTable) else { continue };
         if may_cluster(&scope, &table)? {
             let owner = scope.catalog().owner_of_toast(&table)?.map(|owner| owner.oid);
             tables.push((index.indrelid, index.indexrelid, owner));
@@ -130,7 +133,7 @@ pub(crate) fn set_cluster_index(tx: Transaction<'_>, table: Oid, index: Option<&
         }
         None => None,
     };
-    if relation.kind == 'p' {
+    if relation.kind == RelKind::PartitionedTable {
         let message = "cannot mark index clustered in partitioned table";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -153,7 +156,7 @@ fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) ->
 fn cluster_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
     check_not_in_use(tx, table, "CLUSTER")?;
     check_clusterable(index)?;
-    if table.kind == 't' {
+    if table.kind == RelKind::ToastTable {
         mark_clustered(tx, table, Some(index.oid))?;
         return compact_toast_table(tx, table);
     }

@@ -8,8 +8,8 @@ use crate::ddl::index_builds::progress::report_row_scanned;
 use crate::ddl::tables::rewrite::rebuild_indexes;
 use crate::ddl::tables::truncate::check_not_in_use;
 use redoubt_access::{HeapRewrite, RowVersionScan, RowWithVersions};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::PgResult;
 use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
@@ -45,7 +45,7 @@ pub(super) fn vacuum_full(
     let Some(relation) = lock_target(tx, target, LockMode::AccessExclusive, options, "vacuum")? else {
         return Ok(false);
     };
-    if relation.kind == 'p' {
+    if relation.kind == RelKind::PartitionedTable {
         return Ok(true);
     }
     check_not_in_use(tx, &relation, "VACUUM")?;

@@ -10,13 +10,12 @@ use crate::ddl::objects::lookup::check_may_maintain;
 use arguments::{Arguments, invalid_parameter_error};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{CatalogRow, PgAttribute, PgStatistic};
-use redoubt_catalog::{Relation, index_oids};
+use redoubt_catalog::{RelKind, Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{self, BOOL, FLOAT4, FLOAT4_ARRAY, INT2, INT4, TEXT};
 use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_statement::env::StatementEnv as Env;
-use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::LockMode;
@@ -178,10 +177,13 @@ fn lock_named_relation(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Rel
         );
         let table =
             scope.relation(catalog.index_by_oid(found.oid)?.map_or(found.oid, |index| index.table))?;
-        if !matches!(table.kind, 'r' | 'm' | 'f' | 'p') {
+        if !matches!(
+            table.kind,
+            RelKind::Table | RelKind::MatView | RelKind::ForeignTable | RelKind::PartitionedTable
+        ) {
             let message = format!("cannot modify statistics for relation \"{}\"", table.name);
             return Err(
-                PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(table.kind))
+                PgError::new(code::WRONG_OBJECT_TYPE, message).detail(table.kind.unsupported_detail())
             );
         }
         if table.class.relisshared {

@@ -3,9 +3,9 @@
 
 use super::tree::{analyze_inheritance_tree, schema_name};
 use super::{VacuumCommandOptions, VacuumTarget, lock_target, report_info};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgStatistic;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::extension::{self, EXTENSION_SUMMARY_STAKIND, ExtensionSymbol};
@@ -52,12 +52,13 @@ pub(super) fn analyze_table(
     }
     let began = std::time::Instant::now();
     let backend = &tx.session_info.backend;
-    let phase = if relation.kind == 'p' { PHASE_SAMPLING_INHERITED } else { PHASE_SAMPLING };
+    let phase =
+        if relation.kind == RelKind::PartitionedTable { PHASE_SAMPLING_INHERITED } else { PHASE_SAMPLING };
     let _shown =
         backend.start_progress(Command::Analyze, relation.oid, &[(ProgressParam::ANALYZE_PHASE, phase)]);
     let scope = StatementScope::current(tx)?;
     let columns = columns_to_analyze(tx, &relation, &target.attnums);
-    if relation.kind == 'p' {
+    if relation.kind == RelKind::PartitionedTable {
         if options.verbose {
             let place = format!("{}.{}", schema_name(&scope, &relation)?, relation.name);
             report_info(tx, format!("analyzing \"{place}\" inheritance tree"));

@@ -32,7 +32,7 @@ pub(super) fn analyze_inheritance_tree(
     let tree = scope.lock_relations_until_list_stable(LockMode::AccessShare, list)?;
     for oid in &tree {
         let table = scope.relation(*oid)?;
-        let others = table.persistence == 't' && scope.session_temp_schema() != Some(table.namespace);
+        let others = table.persistence.is_temporary() && scope.session_temp_schema() != Some(table.namespace);
         if table.has_storage() && !others {
             tables.push(table);
         }

@@ -5,6 +5,7 @@ use crate::exec::Exec;
 use redoubt_analyze::properties::FunctionEffect;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;
+use redoubt_plan::RelKind;
 use redoubt_plan::aggregate::AggStrategy;
 use redoubt_plan::join::JoinType;
 use redoubt_plan::metadata::TriggerTiming;
@@ -25,8 +26,10 @@ pub(super) fn may_compute_input_ahead(x: &Exec<'_>, consumer: NodeId) -> PgResul
     // Only the root node is certain to be above the input.
     let writes_below =
         (0..).zip(&plan.nodes).any(|(at, node)| NodeId(at) != plan.root && is_writing(&node.kind));
-    let is_foreign =
-        plan.ranges.iter().any(|range| matches!(range.kind, RangeKind::Relation { relkind: 'f', .. }));
+    let is_foreign = plan
+        .ranges
+        .iter()
+        .any(|range| matches!(range.kind, RangeKind::Relation { relkind: RelKind::ForeignTable, .. }));
     if writes_below || is_foreign || x.recheck_rows.is_some() {
         return Ok(false);
     }

@@ -30,6 +30,7 @@ use redoubt_analyze::query::{CommandType, MatchKind};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
+use redoubt_plan::RelKind;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::slot::RowSlots;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
@@ -322,7 +323,7 @@ impl ModifyTableState {
         if node.operation == CommandType::Merge {
             return self.next_merged_row(x, node);
         }
-        if node.write_info.relation.kind == 'v' {
+        if node.write_info.relation.kind == RelKind::View {
             return self.next_view_row(x, node);
         }
         if let Some(tree) = &node.target_tree {
@@ -331,7 +332,7 @@ impl ModifyTableState {
         if let Some(routing) = &node.routing {
             return self.next_routed_row(x, node, routing);
         }
-        if node.write_info.relation.kind == 'f' {
+        if node.write_info.relation.kind == RelKind::ForeignTable {
             while self.next_source_row(x)? {
                 if foreign::change_foreign_row(x, node, node.operation)? && finish_row(x, node)? {
                     return Ok(true);

@@ -2,6 +2,7 @@
 
 use super::Installer;
 use crate::definition::{Aggregate, Argument, Function};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, Privileges};
 use redoubt_catalog::ddl::{NewFunction, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgAggregate, PgCast, PgInitPrivs, PgProc};
@@ -45,7 +46,8 @@ impl<'a> Installer<'a> {
 
     fn create_view(&self, function: &Function, called: Oid, arguments: &str) -> PgResult<()> {
         let columns = function.arguments.iter().filter(|argument| argument.is_output);
-        let view = self.ddl.create_relation(&self.relation_definition('v', &function.name, columns)?)?;
+        let view =
+            self.ddl.create_relation(&self.relation_definition(RelKind::View, &function.name, columns)?)?;
         let name = self.ddl.catalog_view().quote_in_schema(Some(self.schema), &function.name)?;
         self.ddl.set_view_query(
             view,

@@ -2,8 +2,8 @@
 
 use super::CatalogReader;
 use crate::metadata::{ForeignAction, ForeignKey, IndexInfo};
-use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgConstraint;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::collation::equality_collator;
 use redoubt_functions::{Attribute, Oid, quote_identifier, types};
@@ -41,7 +41,7 @@ impl CatalogReader<'_> {
         let (own, other) =
             (attributes_by_number(&table, &row.conkey), attributes_by_number(&referenced, &row.confkey));
         let lookup = |operators: &Option<Vec<Oid>>, given: &[&Attribute]| -> PgResult<Option<String>> {
-            let is_searchable = index.valid && referenced.kind != 'p' && !row.conperiod;
+            let is_searchable = index.valid && referenced.kind != RelKind::PartitionedTable && !row.conperiod;
             if is_searchable && self.can_use_as_index_keys(&index, row, &other, given)? {
                 return Ok(None);
             }
@@ -61,12 +61,12 @@ impl CatalogReader<'_> {
             table: row.conrelid,
             table_name: table.name.clone(),
             table_schema: self.schema_name(table.namespace)?,
-            is_partitioned: table.kind == 'p',
+            is_partitioned: table.kind == RelKind::PartitionedTable,
             columns: row.conkey.clone().unwrap_or_default(),
             referenced_table: row.confrelid,
             referenced_name: referenced.name.clone(),
             referenced_schema: self.schema_name(referenced.namespace)?,
-            referenced_is_partitioned: referenced.kind == 'p',
+            referenced_is_partitioned: referenced.kind == RelKind::PartitionedTable,
             referenced_columns: row.confkey.clone().unwrap_or_default(),
             referenced_definition: referenced.clone(),
             referencing_relation: table.clone(),

@@ -28,7 +28,7 @@ impl CatalogReader<'_> {
     /// Whether this is another session's temporary table. Such a table can be an inheritance child, but only its own
     /// session can read it.
     fn is_other_session_temp_table(&self, table: &Relation) -> bool {
-        table.persistence == 't' && !self.search_path.contains(&table.namespace)
+        table.persistence.is_temporary() && !self.search_path.contains(&table.namespace)
     }
 
     /// Returns the conditions that all rows of a table satisfy, such as its validated CHECK and NOT NULL constraints.

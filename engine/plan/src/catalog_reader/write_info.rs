@@ -3,7 +3,7 @@
 use super::CatalogReader;
 use crate::metadata::TableWriteInfo;
 use redoubt_analyze::{VirtualColumns, analyze_check, analyze_generated, find_field_type_change};
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
 
@@ -29,7 +29,12 @@ impl CatalogReader<'_> {
                 .collect(),
         };
         // The indexes of a partitioned table have no entries.
-        for index in self.view.relation_indexes(relation)?.into_iter().filter(|_| relation.kind != 'p') {
+        for index in self
+            .view
+            .relation_indexes(relation)?
+            .into_iter()
+            .filter(|_| relation.kind != RelKind::PartitionedTable)
+        {
             rules.indexes.push(Arc::new(self.index_info(relation, &index)?));
         }
         for check in relation.check_constraints().filter(|row| row.conenforced) {

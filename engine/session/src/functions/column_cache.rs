@@ -3,6 +3,7 @@
 use super::{
     FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{INT8, OID};
 use redoubt_functions::{CallContext, Datum, Rows};
@@ -17,7 +18,7 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     let Some(relation) = env.scope.try_open_relation(relid, LockMode::AccessShare)? else {
         return Ok(Datum::Null);
     };
-    if !matches!(relation.kind, 'r' | 'm') {
+    if !matches!(relation.kind, RelKind::Table | RelKind::MatView) {
         let message = format!("\"{}\" is not a table or materialized view", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }

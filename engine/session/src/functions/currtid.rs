@@ -4,7 +4,7 @@ use super::{FunctionTable, session_functions};
 use redoubt_access::Tid;
 use redoubt_analyze::analyze_statement;
 use redoubt_analyze::query::{Expr, Query, RteKind};
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::{CallContext, Datum, Oid, TidValue, io, types};
@@ -34,9 +34,11 @@ fn find_latest_tid(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgRes
         ));
     }
     match relation.class.relkind {
-        'r' | 'm' | 'S' => {}
-        'v' => return find_latest_tid(env, ctid_source_table_of_view(env, &relation)?, place),
-        'i' | 'I' => return Err(cannot_open_error(&relation.name, relation.kind, "is an index")),
+        RelKind::Table | RelKind::MatView | RelKind::Sequence => {}
+        RelKind::View => return find_latest_tid(env, ctid_source_table_of_view(env, &relation)?, place),
+        RelKind::Index | RelKind::PartitionedIndex => {
+            return Err(cannot_open_error(&relation.name, relation.kind, "is an index"));
+        }
         _ => {
             let schema = env.catalog.namespace_by_oid(relation.namespace)?.ok_or_else(missing)?;
             return Err(not_supported_error(&format!(

@@ -8,7 +8,7 @@ use redoubt_analyze::{DeparseContext, ExpressionTableInfo, deparse_expr};
 use redoubt_catalog::ddl::ObjectAddress;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::{PgDepend, PgPartitionedTable, PgRewrite, PgStatisticExt, PgTrigger};
-use redoubt_catalog::{IndexColumn, Relation, index_oids, split_expressions};
+use redoubt_catalog::{IndexColumn, RelKind, Relation, index_oids, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, RegKind, Rows, types};
 use redoubt_plan::CatalogReader;
@@ -134,7 +134,11 @@ fn viewdef_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
 }
 
 fn view_definition(env: &Env<'_>, oid: Oid, pretty: bool) -> PgResult<Datum> {
-    match env.catalog.relation_by_oid(oid)?.filter(|relation| matches!(relation.kind, 'v' | 'm')) {
+    match env
+        .catalog
+        .relation_by_oid(oid)?
+        .filter(|relation| matches!(relation.kind, RelKind::View | RelKind::MatView))
+    {
         Some(relation) => Ok(Datum::text(deparse_context(env, pretty).view_definition(&relation)?)),
         None => Ok(Datum::Null),
     }
@@ -428,7 +432,7 @@ fn serial_sequence(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
             continue;
         }
         let Some(found) = env.catalog.relation_by_oid(row.objid)? else { continue };
-        if found.kind == 'S' {
+        if found.kind == RelKind::Sequence {
             return Ok(Datum::text(env.catalog.quote_in_schema(Some(found.namespace), &found.name)?));
         }
     }

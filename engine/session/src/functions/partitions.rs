@@ -5,7 +5,7 @@ use super::{
     FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_catalog::rows::PgInherits;
-use redoubt_catalog::{Relation, index_oids};
+use redoubt_catalog::{RelKind, Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_plan::partition::{HASH_SEED, PartitionStrategy, combine_hashes};
@@ -30,7 +30,10 @@ type Context<'a> = CallContext<'a>;
 /// Returns the relation if it is a partition or is partitioned.
 fn partition_tree_member(env: &Env<'_>, oid: Oid) -> PgResult<Option<Arc<Relation>>> {
     let found = env.catalog.relation_by_oid(oid)?;
-    Ok(found.filter(|relation| relation.class.relispartition || matches!(relation.kind, 'p' | 'I')))
+    Ok(found.filter(|relation| {
+        relation.class.relispartition
+            || matches!(relation.kind, RelKind::PartitionedTable | RelKind::PartitionedIndex)
+    }))
 }
 
 fn parent_of(env: &Env<'_>, relation: &Relation) -> PgResult<Option<Oid>> {
@@ -81,7 +84,7 @@ fn partition_tree(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         next += 1;
         let Some(relation) = env.catalog.relation_by_oid(oid)? else { continue };
         let parent = parent_of(env, &relation)?.map_or(Datum::Null, Datum::Oid);
-        let leaf = !matches!(relation.kind, 'p' | 'I');
+        let leaf = !matches!(relation.kind, RelKind::PartitionedTable | RelKind::PartitionedIndex);
         rows.push(make_row(&desc, vec![Datum::Oid(oid), parent, Datum::Bool(leaf), Datum::Int4(level)]));
         if !leaf {
             found.extend(env.catalog.direct_children(oid)?.iter().map(|child| (child.inhrelid, level + 1)));

@@ -5,7 +5,7 @@ use super::acl::privilege_named;
 use super::{FunctionTable, session_functions};
 use redoubt_catalog::acl::{Acl, AclObjectKind, PARAMETER_OWNER_OID, Privileges};
 use redoubt_catalog::rows::{self, PgForeignDataWrapper, PgForeignServer};
-use redoubt_catalog::{Relation, index_oids};
+use redoubt_catalog::{RelKind, Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, RegKind};
 use redoubt_statement::env::StatementEnv;
@@ -174,7 +174,8 @@ fn held_relation_privileges(
     role: Oid,
     relation: &Relation,
 ) -> PgResult<(Privileges, Privileges)> {
-    let kind = if relation.kind == 'S' { AclObjectKind::Sequence } else { AclObjectKind::Table };
+    let kind =
+        if relation.kind == RelKind::Sequence { AclObjectKind::Sequence } else { AclObjectKind::Table };
     let (own, options) = held_privileges(env, role, kind, relation.owner, relation.class.relacl.as_ref())?;
     let own = if role == 0 { own } else { env.catalog.privileges_on_relation(role, relation)? };
     // The owner has the privileges that ALL does not include, without needing an ACL entry.
@@ -216,7 +217,7 @@ fn has_sequence_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgR
     let oid = resolve_object_argument(env, RegKind::Class, object_arg)?;
     let wanted = parse_privilege_list(list.as_str()?, AclObjectKind::Sequence)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
-    if relation.kind != 'S' {
+    if relation.kind != RelKind::Sequence {
         let message = format!("\"{}\" is not a sequence", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
@@ -265,7 +266,12 @@ fn has_column_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         Datum::Int2(number) => number == attno,
         given => given.as_str().is_ok_and(|given| given == *name),
     });
-    if is_system && !matches!(relation.kind, 'v' | 'c' | 'i' | 'I') {
+    if is_system
+        && !matches!(
+            relation.kind,
+            RelKind::View | RelKind::CompositeType | RelKind::Index | RelKind::PartitionedIndex
+        )
+    {
         return Ok(Datum::Bool(has_any_privilege(&wanted, held_relation_privileges(env, who, &relation)?)));
     }
     let at = match &rest[1] {

@@ -1,6 +1,7 @@
 //! `pg_get_publication_tables`.
 
 use super::{make_record, project_declared_columns};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgPublicationRel};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{INT2VECTOR, OID, PG_NODE_TREE};
@@ -41,7 +42,7 @@ pub(super) fn published_tables(
             continue;
         }
         for (publication, shown) in publications.iter().zip(shown) {
-            if shown.is_none() || table.kind == 'p' && !publication.pubviaroot {
+            if shown.is_none() || table.kind == RelKind::PartitionedTable && !publication.pubviaroot {
                 continue;
             }
             let (prpubid, prrelid) = (publication.oid, table.oid);

@@ -5,7 +5,7 @@ use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_version::Behavior;
 
 use redoubt_catalog::rows::PgClass;
-use redoubt_catalog::{Relation, database_page_count, has_storage};
+use redoubt_catalog::{RelKind, Relation, database_page_count, has_storage};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::numeric::Numeric;
 use redoubt_functions::{CallContext, Datum, Oid, find_builtin_by_prosrc, io, types};
@@ -37,7 +37,7 @@ const PAGE_BYTES: i64 = 8192;
 
 /// Returns the number of pages in a relation's main fork. A view has none.
 fn main_fork_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
-    if relation.kind == 't' {
+    if relation.kind == RelKind::ToastTable {
         return env
             .catalog
             .owner_of_toast(relation)?
@@ -46,7 +46,7 @@ fn main_fork_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if !relation.has_storage() {
         return Ok(0);
     }
-    if matches!(relation.kind, 'i' | 'I') {
+    if relation.kind.is_index() {
         return match env.catalog.index_by_oid(relation.oid)? {
             Some(index) => Ok(i64::from(index.open(env.scope.engine())?.nblocks())),
             None => Ok(0),
@@ -57,7 +57,11 @@ fn main_fork_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
 
 /// Returns the number of pages of a relation, including its TOASTed values.
 fn pages_with_toast(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
-    let long = if matches!(relation.kind, 'r' | 'm') { env.scope.toast_block_count(relation)? } else { 0 };
+    let long = if matches!(relation.kind, RelKind::Table | RelKind::MatView) {
+        env.scope.toast_block_count(relation)?
+    } else {
+        0
+    };
     Ok(main_fork_pages(env, relation)? + i64::from(long))
 }
 
@@ -205,21 +209,16 @@ fn relation_filenode(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
 
 fn filenode_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (is_there, node) = (tablespace_filter(env, args[0].as_oid()?)?, args[1].as_oid()?);
-    let found = env
-        .catalog
-        .scan::<PgClass>()?
-        .into_iter()
-        .find(|class| filenode_of(class) == Some(node) && class.relpersistence != 't' && is_there(class));
+    let found = env.catalog.scan::<PgClass>()?.into_iter().find(|class| {
+        filenode_of(class) == Some(node) && !class.relpersistence.is_temporary() && is_there(class)
+    });
     Ok(found.map_or(Datum::Null, |class| Datum::Oid(class.oid)))
 }
 
 /// Returns a relation's filenode, which is its OID if `relfilenode` is 0.
 fn filenode_of(class: &PgClass) -> Option<Oid> {
-    (has_storage(class.relkind) || class.relkind == 't').then_some(if class.relfilenode == 0 {
-        class.oid
-    } else {
-        class.relfilenode
-    })
+    (has_storage(class.relkind) || class.relkind == RelKind::ToastTable)
+        .then_some(if class.relfilenode == 0 { class.oid } else { class.relfilenode })
 }
 
 fn tablespace_filter(env: &Env<'_>, tablespace: Oid) -> PgResult<impl Fn(&PgClass) -> bool + use<>> {

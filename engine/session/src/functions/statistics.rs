@@ -7,6 +7,7 @@ use super::{
 use crate::instance::Instance;
 use crate::instance::statistics::{CumulativeStatistics, ResettableUsage};
 use redoubt_buffer::{Fork, RelKey, RelationReadStats, UsageCounter};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::rows::{PgClass, PgSubscription};
 use redoubt_commands::vacuum::import;
 use redoubt_error::{PgError, PgResult, code};
@@ -218,7 +219,7 @@ fn with_read_stats<T>(
     look: impl FnOnce(&RelationReadStats) -> T,
 ) -> PgResult<Option<T>> {
     let key = match env.catalog.relation_by_oid(relation)? {
-        Some(toast) if toast.kind == 't' => {
+        Some(toast) if toast.kind == RelKind::ToastTable => {
             env.catalog.owner_of_toast(&toast)?.map(|table| RelKey { node: table.node, fork: Fork::Overflow })
         }
         other => other.filter(|relation| relation.has_storage()).map(|relation| RelKey::main(relation.node)),

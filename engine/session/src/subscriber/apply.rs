@@ -6,8 +6,8 @@ use super::{
     worker::SubscriptionDefinition,
 };
 use crate::session::Session;
-use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgNamespace;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_commands::ddl::subscription::lock_local_table;
 use redoubt_commands::remote::{MessageReader, protocol_violation_error, quote_remote_name, validate_text};
 use redoubt_error::{PgError, PgResult, code};
@@ -285,7 +285,7 @@ impl TargetTable {
     }
 
     fn sql_name_with_only(&self) -> String {
-        format!("{}{}", if self.relation.kind == 'r' { "ONLY " } else { "" }, self.name)
+        format!("{}{}", if self.relation.kind == RelKind::Table { "ONLY " } else { "" }, self.name)
     }
 
     fn read_row(&self, scope: &StatementScope<'_>, message: &mut MessageReader<'_>) -> PgResult<Row> {

@@ -1,6 +1,6 @@
 //! Selects the role that applies changes to a subscribed table.
 
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -61,7 +61,7 @@ pub(super) fn check_no_truncate_triggers(tx: Transaction<'_>, tables: &[Arc<Rela
             )
             .hint("Set run_as_owner on the subscription."));
         }
-        if table.kind == 'p' {
+        if table.kind == RelKind::PartitionedTable {
             open.extend(scope.catalog().direct_children(oid)?.iter().map(|row| row.inhrelid));
         }
     }

@@ -4,8 +4,8 @@ use super::{AuditClass, AuditEntry};
 use crate::scope::{PG_CATALOG, StatementScope};
 use crate::settings::Parameter;
 use redoubt_analyze::query::CommandType;
-use redoubt_catalog::Relation;
 use redoubt_catalog::acl::{Acl, Privileges};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_plan::node::{Plan, RequiredPrivileges};
@@ -94,13 +94,13 @@ fn is_granted_to_audit_role(
         })
 }
 
-fn object_type(relkind: char) -> &'static str {
+fn object_type(relkind: RelKind) -> &'static str {
     match relkind {
-        'S' => "SEQUENCE",
-        'f' => "FOREIGN TABLE",
-        'm' => "MATERIALIZED VIEW",
-        't' => "TOAST TABLE",
-        'v' => "VIEW",
+        RelKind::Sequence => "SEQUENCE",
+        RelKind::ForeignTable => "FOREIGN TABLE",
+        RelKind::MatView => "MATERIALIZED VIEW",
+        RelKind::ToastTable => "TOAST TABLE",
+        RelKind::View => "VIEW",
         _ => "TABLE",
     }
 }

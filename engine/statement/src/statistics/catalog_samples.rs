@@ -6,7 +6,7 @@ use super::counters::TableKey;
 use super::sampling::AnalyzedColumn;
 use crate::scope::{PG_CATALOG, StatementScope};
 use parking_lot::Mutex;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::PgResult;
 use redoubt_exec::SessionInterface;
 use redoubt_functions::builtin_type;
@@ -31,7 +31,10 @@ pub(super) struct CatalogSamples(Mutex<FxHashMap<TableKey, Arc<SampledTable>>>);
 impl StatementScope<'_> {
     /// Returns sampled statistics for an unanalyzed catalog, or `None` for any other table.
     pub(crate) fn catalog_sample(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
-        if relation.namespace != PG_CATALOG || relation.kind != 'r' || relation.class.reltuples >= 0.0 {
+        if relation.namespace != PG_CATALOG
+            || relation.kind != RelKind::Table
+            || relation.class.reltuples >= 0.0
+        {
             return Ok(None);
         }
         let samples = &self.tx.session_info.shared.table_counters.catalog_samples.0;

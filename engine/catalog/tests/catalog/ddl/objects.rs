@@ -1,12 +1,16 @@
 //! Tests of the objects that the DDL primitives create, and of name conflicts.
 
 use super::*;
+use redoubt_catalog::RelKind;
 
 #[test]
 fn table_descriptor_includes_constraints_defaults_and_indexes() {
     let made = create_sample_schema();
     let table = made.relation(made.table_t);
-    assert_eq!((&*table.name, table.kind, table.class.relnatts, table.class.relchecks), ("t", 'r', 4, 1));
+    assert_eq!(
+        (&*table.name, table.kind, table.class.relnatts, table.class.relchecks),
+        ("t", RelKind::Table, 4, 1)
+    );
     assert!(table.class.relhasindex && table.class.relhastriggers);
     assert_eq!(table.class.relreplident, 'd');
     let names: Vec<_> = table.constraints.iter().map(|c| (&*c.conname, c.contype)).collect();
@@ -37,7 +41,7 @@ fn duplicate_object_names_fail_as_in_postgresql() {
     let ddl = made.ddl();
     let table = |name: &str, columns| NewRelation {
         columns,
-        ..NewRelation::new('r', made.schema, name, POSTGRES_ROLE)
+        ..NewRelation::new(RelKind::Table, made.schema, name, POSTGRES_ROLE)
     };
     let error = assert_fails_with(ddl.create_relation(&table("t", vec![])), "relation \"t\" already exists");
     assert_eq!(error.code(), code::DUPLICATE_TABLE);
@@ -73,7 +77,7 @@ fn duplicate_object_names_fail_as_in_postgresql() {
 fn conflicting_array_types_are_renamed() {
     let made = create_sample_schema();
     let ddl = made.ddl();
-    ddl.create_relation(&NewRelation::new('c', made.schema, "_u", POSTGRES_ROLE)).unwrap();
+    ddl.create_relation(&NewRelation::new(RelKind::CompositeType, made.schema, "_u", POSTGRES_ROLE)).unwrap();
     let view = made.catalog.view();
     let name_of = |oid| view.type_by_oid(oid).unwrap().unwrap().typname.to_string();
     let array_of = |name| view.type_by_name(made.schema, name).unwrap().unwrap().typarray;
@@ -154,8 +158,10 @@ fn roles_and_databases() {
     ddl.grant_role(r1, r2, POSTGRES_ROLE, false).unwrap();
     assert_fails_with(ddl.grant_role(r2, r1, POSTGRES_ROLE, false), "role \"r2\" is a member of role \"r1\"");
     assert_eq!(catalog.view().role_and_memberships(r2, true).unwrap(), [r2, r1]);
-    let table =
-        NewRelation { columns: vec![int_column("a")], ..NewRelation::new('r', PUBLIC_SCHEMA, "rt", r1) };
+    let table = NewRelation {
+        columns: vec![int_column("a")],
+        ..NewRelation::new(RelKind::Table, PUBLIC_SCHEMA, "rt", r1)
+    };
     let table = ddl.create_relation(&table).unwrap();
     let schema = ddl.create_schema("r1", r1, false).unwrap();
     let acl = redoubt_catalog::acl::Acl(

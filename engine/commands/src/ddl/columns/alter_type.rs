@@ -16,7 +16,7 @@ use redoubt_analyze::{
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgAttrdef;
-use redoubt_catalog::{Index, Relation, index_oids};
+use redoubt_catalog::{Index, RelKind, Relation, index_oids};
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc};
 use redoubt_sql::tree::AlterTableCommand;
@@ -200,13 +200,13 @@ fn prepare_type_change(
     let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.search_path)?;
     check_not_self_containing(&scope, &relation, new_column.type_oid)?;
     let shape = expression_table_info(&relation);
-    if relation.kind == 'f' && using.is_some() {
+    if relation.kind == RelKind::ForeignTable && using.is_some() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", relation.name)));
     }
     let conversion = match relation.desc.attrs[attnum as usize - 1].is_virtual() {
         true => None,
         // There are no rows to convert.
-        false if matches!(relation.kind, 'f' | 'c') => {
+        false if matches!(relation.kind, RelKind::ForeignTable | RelKind::CompositeType) => {
             let ty = redoubt_analyze::query::ColumnType {
                 type_oid: new_column.type_oid,
                 typmod: new_column.typmod,

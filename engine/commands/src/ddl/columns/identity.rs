@@ -5,8 +5,8 @@ use super::serial::{OwnedSequence, make_owned_sequence};
 use crate::ddl::sequences::sequence::alter_sequence_with_rewrite;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::lock_inheritance_tree;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, DependencyKind, ObjectAddress};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_functions::types;
@@ -61,7 +61,7 @@ pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentityS
 
 /// Whether a table's identity columns are shared with its partitions.
 pub(crate) fn shares_identities_with_partitions(table: &Relation) -> bool {
-    table.kind == 'p' && redoubt_version::Behavior::ExtendedPartitioning.is_enabled()
+    table.kind == RelKind::PartitionedTable && redoubt_version::Behavior::ExtendedPartitioning.is_enabled()
 }
 
 /// Runs a change to an identity column and propagates it to the table's partitions. `action` is used in error messages.
@@ -97,7 +97,7 @@ pub(crate) fn sync_identities_with_parents(tx: Transaction<'_>, table: Oid) -> P
     if !redoubt_version::Behavior::ExtendedPartitioning.is_enabled() {
         return Ok(());
     }
-    let tree = lock_inheritance_tree(tx, table, load_relation(tx, table)?.kind != 'p')?;
+    let tree = lock_inheritance_tree(tx, table, load_relation(tx, table)?.kind != RelKind::PartitionedTable)?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     tree.iter().try_for_each(|(oid, _)| ddl.inherit_identity_columns(*oid))

@@ -14,9 +14,9 @@ use crate::ddl::objects::drop::drop_and_report;
 use crate::ddl::partitions::partition_foreign_key::propagate_foreign_key;
 use crate::ddl::partitions::partition_key::check_not_in_partition_key;
 use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, PG_CATALOG};
 use redoubt_catalog::rows::PgAttribute;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{
@@ -190,7 +190,7 @@ pub(crate) fn drop_column_in_tree(
         let message = format!("cannot drop inherited column \"{}\"", name.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    if only && relation.kind == 'p' && !lock_children(tx, table)?.is_empty() {
+    if only && relation.kind == RelKind::PartitionedTable && !lock_children(tx, table)?.is_empty() {
         let message = "cannot drop column from only the partitioned table when partitions exist";
         return Err(
             PgError::new(code::INVALID_TABLE_DEFINITION, message).hint("Do not specify the ONLY keyword.")

@@ -7,8 +7,8 @@ use crate::ddl::tables::row_type::{
     columns_storing_row_type, indexes_on_row_type, lock_types_containing_row_type,
     unique_indexes_using_text_form,
 };
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, RecordValue};
 use redoubt_statement::scope::StatementScope;
@@ -73,7 +73,7 @@ pub(crate) fn rebuild_row_type_indexes(tx: Transaction<'_>, relation: Oid) -> Pg
     })?;
     for index in indexes()? {
         let table = scope.relation(index.table)?;
-        if table.kind != 'p' && index.row.indisready {
+        if table.kind != RelKind::PartitionedTable && index.row.indisready {
             crate::ddl::tables::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
             rebuild_index(tx, table.oid, index.oid)?;
         }
@@ -95,7 +95,7 @@ pub(crate) fn rebuild_enum_label_indexes(tx: Transaction<'_>, enum_type: Oid) ->
         if tx.is_writing_table(table.oid) || !index.row.indimmediate {
             crate::ddl::tables::truncate::check_not_in_use(tx, &table, "REINDEX TABLE")?;
         }
-        if table.kind != 'p' && index.row.indisready {
+        if table.kind != RelKind::PartitionedTable && index.row.indisready {
             rebuild_index(tx, table.oid, index.oid)?;
         }
     }

@@ -7,6 +7,7 @@ use super::key_constraint::add_key;
 use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::partitions::partition_foreign_key::propagate_foreign_key;
 use crate::ddl::tables::alter_table::load_relation;
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
@@ -41,7 +42,7 @@ pub(crate) fn add_constraint(
     add_check_constraints(tx, table, &constraints.checks, true).map_err(|error| {
         if error.fields().position.is_some() { redoubt_analyze::without_position(error) } else { error }
     })?;
-    let fill = !only || load_relation(tx, table)?.kind != 'p';
+    let fill = !only || load_relation(tx, table)?.kind != RelKind::PartitionedTable;
     for key in &constraints.keys {
         add_key(tx, table, key, fill)?;
     }

@@ -4,9 +4,9 @@ use super::foreign_key::check_references;
 use super::not_null::set_inheritance;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::lock_descendants;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgConstraint;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Ident};
@@ -25,7 +25,7 @@ pub(crate) fn alter_constraint(
     only: bool,
 ) -> PgResult<()> {
     let table = load_relation(tx, table)?;
-    if only && table.kind == 'p' && Behavior::AlterConstraintRefusesOnly.is_enabled() {
+    if only && table.kind == RelKind::PartitionedTable && Behavior::AlterConstraintRefusesOnly.is_enabled() {
         return Err(PgError::new(
             code::INVALID_TABLE_DEFINITION,
             "constraint must be altered in child tables too",
@@ -83,7 +83,9 @@ pub(crate) fn validate_foreign_key(tx: Transaction<'_>, key: &PgConstraint) -> P
         .iter()
         .filter(|part| !part.convalidated)
     {
-        if part.confrelid == key.confrelid && load_relation(tx, part.conrelid)?.kind != 'p' {
+        if part.confrelid == key.confrelid
+            && load_relation(tx, part.conrelid)?.kind != RelKind::PartitionedTable
+        {
             check_references(tx, part.oid)?;
         }
         let scope = StatementScope::current(tx)?;
@@ -121,7 +123,7 @@ fn set_enforcement(tx: Transaction<'_>, key: &PgConstraint, enforced: bool) -> P
 
 fn lock_with_partitions(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<()> {
     tx.lock_relation(&StatementScope::current(tx)?, table, mode)?;
-    if load_relation(tx, table)?.kind == 'p' {
+    if load_relation(tx, table)?.kind == RelKind::PartitionedTable {
         lock_descendants(tx, table, mode)?;
     }
     Ok(())

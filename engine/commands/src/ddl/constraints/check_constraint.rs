@@ -2,8 +2,8 @@
 
 use crate::ddl::tables::row_check::check_rows_satisfy;
 use redoubt_analyze::{analyze_check, expr_references};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewConstraint};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Expr};
@@ -67,7 +67,7 @@ fn add_check_constraint(
     }
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
-    if relation.kind == 'p' && (spec.no_inherit || spec.attributes.no_inherit) {
+    if relation.kind == RelKind::PartitionedTable && (spec.no_inherit || spec.attributes.no_inherit) {
         let message = format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", relation.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }

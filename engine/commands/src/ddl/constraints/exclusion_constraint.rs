@@ -9,7 +9,7 @@ use crate::ddl::partitions::partition_index::{check_key_covers_partition_key, fi
 use crate::ddl::tables::storage_options::index_options;
 use redoubt_analyze::resolve_operator;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewIndex, NewIndexColumn};
-use redoubt_catalog::{IndexMethod, Relation};
+use redoubt_catalog::{IndexMethod, RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, RegKind};
 use redoubt_sql::tree::{
@@ -36,7 +36,7 @@ pub(crate) fn add_exclusion_constraint(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     check_indexable(&relation)?;
-    if relation.kind == 'p' && !Behavior::ExtendedPartitioning.is_enabled() {
+    if relation.kind == RelKind::PartitionedTable && !Behavior::ExtendedPartitioning.is_enabled() {
         let message = "exclusion constraints are not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(constraint.pos)));
     }
@@ -82,7 +82,11 @@ pub(crate) fn add_exclusion_constraint(
     let index = ddl.create_index(&new, Some(constraint))?;
     crate::ddl::databases::tablespace::assign_tablespace(tx, index, create.tablespace.as_ref())?;
     ddl.set_constraint_index(constraint, index)?;
-    if fill || relation.kind == 'p' { fill_new_index(tx, &relation, index, fill) } else { Ok(()) }
+    if fill || relation.kind == RelKind::PartitionedTable {
+        fill_new_index(tx, &relation, index, fill)
+    } else {
+        Ok(())
+    }
 }
 
 /// Builds the CREATE INDEX statement for the constraint's index.

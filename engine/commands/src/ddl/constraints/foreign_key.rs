@@ -7,7 +7,7 @@ use crate::ddl::tables::row_check::{qualified_table_name, query_with_latest_snap
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewForeignKey};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
-use redoubt_catalog::{CatalogView, Index, Relation};
+use redoubt_catalog::{CatalogView, Index, RelKind, RelPersistence, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_sql::tree::{ConstraintAttributes, Ident, MatchType, References, ReferentialAction};
@@ -58,7 +58,10 @@ pub(crate) fn add_foreign_key(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     check_may_reference_table(&relation, &referenced)?;
-    if relation.kind == 'p' && spec.attributes.not_valid && !Behavior::ExtendedPartitioning.is_enabled() {
+    if relation.kind == RelKind::PartitionedTable
+        && spec.attributes.not_valid
+        && !Behavior::ExtendedPartitioning.is_enabled()
+    {
         return Err(partitioned_foreign_key_error(&relation, "add NOT VALID foreign key", &referenced.name)
             .detail("This feature is not yet supported on partitioned tables."));
     }
@@ -103,13 +106,13 @@ pub(crate) fn add_foreign_key(
         enforced,
         has_period: spec.references.from_period,
         foreign_key: Some(foreign),
-        no_inherit: relation.kind != 'p',
+        no_inherit: relation.kind != RelKind::PartitionedTable,
         ..NewConstraint::new('f', relation.namespace, table, name)
     })?;
     ddl.create_action_triggers(constraint)?;
     add_referenced_partitions(tx, constraint)?;
     ddl.create_check_triggers(constraint)?;
-    if validate && relation.kind != 'p' {
+    if validate && relation.kind != RelKind::PartitionedTable {
         check_references(tx, constraint)?;
     }
     Ok(constraint)
@@ -187,7 +190,7 @@ pub(crate) fn referencing_keys_query(
     present: bool,
 ) -> PgResult<String> {
     let (table, referenced) = (&*scope.relation(row.conrelid)?, &*scope.relation(row.confrelid)?);
-    let only = |relation: &Relation| if relation.kind == 'p' { "" } else { "ONLY " };
+    let only = |relation: &Relation| if relation.kind == RelKind::PartitionedTable { "" } else { "ONLY " };
     let name =
         |relation: &Relation, attnum: i16| quote_identifier(&relation.desc.attrs[attnum as usize - 1].name);
     let own = row.conkey.as_deref().unwrap_or_default();
@@ -233,18 +236,21 @@ pub(crate) fn partitioned_foreign_key_error(table: &Relation, what: &str, refere
 }
 
 fn check_may_reference_table(table: &Relation, referenced: &Relation) -> PgResult<()> {
-    if !matches!(referenced.kind, 'r' | 'p') {
+    if !matches!(referenced.kind, RelKind::Table | RelKind::PartitionedTable) {
         let message = format!("referenced relation \"{}\" is not a table", referenced.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     check_not_system(referenced)?;
     let (word, allowed) = match table.persistence {
-        'p' => ("permanent tables may reference only permanent tables", referenced.persistence == 'p'),
-        'u' => (
-            "unlogged tables may reference only permanent or unlogged tables",
-            matches!(referenced.persistence, 'p' | 'u'),
+        RelPersistence::Permanent => (
+            "permanent tables may reference only permanent tables",
+            referenced.persistence == RelPersistence::Permanent,
         ),
-        _ => ("temporary tables may reference only temporary tables", referenced.persistence == 't'),
+        RelPersistence::Unlogged => (
+            "unlogged tables may reference only permanent or unlogged tables",
+            matches!(referenced.persistence, RelPersistence::Permanent | RelPersistence::Unlogged),
+        ),
+        _ => ("temporary tables may reference only temporary tables", referenced.persistence.is_temporary()),
     };
     if allowed {
         return Ok(());

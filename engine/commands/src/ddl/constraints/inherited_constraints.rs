@@ -7,9 +7,9 @@ use crate::ddl::objects::lookup::check_child_owner;
 use crate::ddl::tables::alter_settings::validate_constraint;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree, lock_inheritance_tree_in_mode};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstraint, TableConstraintKind};
@@ -29,7 +29,7 @@ pub(crate) fn add_constraint_recursively(
         && only
     {
         let relation = load_relation(tx, table)?;
-        if relation.kind == 'p' {
+        if relation.kind == RelKind::PartitionedTable {
             let name = references.table.parts.last().map_or("", |name| name.as_str());
             return Err(super::foreign_key::partitioned_foreign_key_error(
                 &relation,
@@ -128,7 +128,7 @@ pub(crate) fn drop_constraint_in_tree(
 
 /// Checks that a CHECK or NOT NULL constraint may be dropped from this table with ONLY.
 pub(crate) fn check_may_drop_with_only(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
-    if table.kind != 'p'
+    if table.kind != RelKind::PartitionedTable
         || Behavior::DropFromOnlyPartitioned.is_enabled()
         || StatementScope::current(tx)?.catalog().direct_children(table.oid)?.is_empty()
     {

@@ -9,7 +9,7 @@ use crate::ddl::partitions::partition_index::{check_key_covers_partition_key, fi
 use crate::ddl::tables::row_check::check_no_nulls;
 use crate::ddl::tables::storage_options::index_options;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewIndex};
-use redoubt_catalog::{BTREE, GIST, Index, Relation};
+use redoubt_catalog::{BTREE, GIST, Index, RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Ident, IndexConstraint};
@@ -117,7 +117,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
     let index = ddl.create_index(&new, Some(constraint))?;
     crate::ddl::databases::tablespace::assign_tablespace(tx, index, spec.index.tablespace.as_ref())?;
     ddl.set_constraint_index(constraint, index)?;
-    if relation.kind == 'p' {
+    if relation.kind == RelKind::PartitionedTable {
         fill_new_index(tx, &relation, index, fill)?;
     } else if fill {
         build_index(tx, table, index)?;
@@ -156,7 +156,7 @@ fn set_key_columns_not_null(
 fn add_key_using_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
     let wanted = spec.index.existing_index.as_ref().expect("the caller has looked");
     let index = find_usable_index(scope, table, wanted, spec)?;
-    if table.kind == 'p' {
+    if table.kind == RelKind::PartitionedTable {
         let message = "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }

@@ -11,9 +11,9 @@ use crate::ddl::objects::lookup::check_child_owner;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::lock_children;
 use crate::ddl::tables::row_check::check_no_nulls;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, system_column};
 use redoubt_catalog::rows::{PgAttribute, PgConstraint};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ColumnConstraintKind, ColumnDef, Ident};
@@ -61,7 +61,7 @@ impl NotNullSpec {
             let message = format!("cannot add not-null constraint on system column \"{}\"", self.column);
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        if self.no_inherit && table.kind == 'p' {
+        if self.no_inherit && table.kind == RelKind::PartitionedTable {
             let message = "not-null constraints on partitioned tables cannot be NO INHERIT";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
@@ -256,7 +256,10 @@ pub(crate) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only
     let relation = load_relation(tx, table)?;
     column_number(&relation, column)?;
     let no_inherit = only && !lock_children(tx, table)?.is_empty();
-    if no_inherit && relation.kind == 'p' && relation.not_null_constraint(column.as_str()).is_none() {
+    if no_inherit
+        && relation.kind == RelKind::PartitionedTable
+        && relation.not_null_constraint(column.as_str()).is_none()
+    {
         return Err(must_add_to_children_error().hint("Do not specify the ONLY keyword."));
     }
     set_not_null_recursively(
@@ -313,7 +316,7 @@ pub(crate) fn set_inheritance(
         let message = format!("constraint \"{name}\" of relation \"{of}\" is not a not-null constraint");
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     };
-    if no_inherit && table.kind == 'p' {
+    if no_inherit && table.kind == RelKind::PartitionedTable {
         let message =
             format!("not-null constraint \"{name}\" on partitioned table \"{of}\" cannot be NO INHERIT");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));

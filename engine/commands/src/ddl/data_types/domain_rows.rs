@@ -3,6 +3,7 @@
 use crate::ddl::tables::row_check::{
     any_row_fails, qualified_table_name, query_with_latest_snapshot, schema_name,
 };
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::has_storage;
 use redoubt_catalog::names::quote_identifier;
@@ -102,7 +103,7 @@ fn collect_columns_of_type(
         }
         let Some(table) = catalog.relation_by_oid(row.objid)? else { continue };
         let attribute = &table.desc.attrs[row.objsubid as usize - 1];
-        if table.kind == 'c' || inside && table.kind == 'v' {
+        if table.kind == RelKind::CompositeType || inside && table.kind == RelKind::View {
             collect_columns_of_type(scope, table.class.reltype, true, domain, found)?;
         } else if inside {
             let message = format!(

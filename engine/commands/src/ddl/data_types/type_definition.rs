@@ -8,6 +8,7 @@ use crate::ddl::objects::find_object::find_type_object;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::roles::role::role_oid;
 use redoubt_analyze::{resolve_collation, resolve_type_name};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::ddl::{Ddl, EnumLabelPosition, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
@@ -50,7 +51,12 @@ fn create_composite(scope: &StatementScope<'_>, name: &ObjectName, columns: &[Co
         let message = format!("type \"{}\" already exists", place.name);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
-    let mut relation = NewRelation::new('c', place.namespace, &*place.name, scope.session_info().user_oid());
+    let mut relation = NewRelation::new(
+        RelKind::CompositeType,
+        place.namespace,
+        &*place.name,
+        scope.session_info().user_oid(),
+    );
     for column in columns {
         relation.columns.push(composite_attribute(scope, column)?);
     }
@@ -148,7 +154,7 @@ fn find_type_and_check_owner(
     }
     if found.row.typrelid != 0 {
         let relation = scope.relation(found.row.typrelid)?;
-        if relation.kind != 'c' {
+        if relation.kind != RelKind::CompositeType {
             let message = format!("{shown} is a table's row type");
             return refuse(message, "Use ALTER TABLE instead.".into());
         }

@@ -8,6 +8,7 @@ use crate::ddl::objects::named_object::{
 use crate::ddl::roles::role::role_oid;
 use crate::ddl::tables::storage_options::{remove_options, tablespace_options};
 use crate::ddl::text_search::lock_owned_object;
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgClass, PgDatabase, PgShdepend, PgTablespace};
@@ -122,7 +123,7 @@ pub(crate) fn assign_tablespace(
     let inherited = parent.transpose()?.map_or(0, |parent| parent.class.reltablespace);
     let chosen = match specified {
         Some(name) => find_row_by_name::<PgTablespace>(&scope, name)?.oid,
-        None if inherited != 0 || relation.persistence == 't' => inherited,
+        None if inherited != 0 || relation.persistence.is_temporary() => inherited,
         None => scope
             .catalog()
             .tablespace_by_name(&tx.settings.text(Parameter::DefaultTablespace))?
@@ -147,7 +148,7 @@ pub(crate) fn assign_table_tablespace(
 ) -> PgResult<()> {
     if let Some(name) = specified {
         let scope = StatementScope::current(tx)?;
-        if scope.relation(table)?.kind == 'p'
+        if scope.relation(table)?.kind == RelKind::PartitionedTable
             && find_row_by_name::<PgTablespace>(&scope, name)?.oid == database_tablespace(&scope)?
         {
             let message = "cannot specify default tablespace for partitioned relations";
@@ -179,7 +180,7 @@ pub(crate) fn move_all_relations(
     let (source, word) = (target.and(source)?, object.tag_name().to_lowercase());
     let mut rows = scope.catalog().scan::<PgClass>()?;
     rows.retain(|row| {
-        let is_users = !is_built_in(row.oid) && row.relpersistence != 't';
+        let is_users = !is_built_in(row.oid) && !row.relpersistence.is_temporary();
         is_users
             && row.reltablespace == source
             && redoubt_statement::object_names::relkind_name(row.relkind) == word

@@ -5,9 +5,9 @@ use crate::ddl::objects::named_object::{check_name_available, check_superuser, f
 use crate::ddl::routines::handler::{self, find_function};
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::rewrite::{VersionsToCopy, rebuild_indexes, rewrite_rows};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgAm;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{Ident, ObjectName};
@@ -103,15 +103,15 @@ pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<(
 /// Returns the access method for a new or altered relation of the given kind, or 0 if it has none.
 pub(crate) fn method_for_relkind(
     scope: &StatementScope<'_>,
-    kind: char,
+    kind: RelKind,
     specified: Option<&Ident>,
     parent: Option<&Relation>,
 ) -> PgResult<Oid> {
     let inherited = parent.map_or(0, |parent| parent.class.relam);
     match specified.map(Ident::as_str) {
-        None if inherited != 0 && kind != 'f' => Ok(inherited),
-        _ if matches!(kind, 'r' | 'm') => resolve_table_method(scope, specified),
-        Some(_) if kind == 'p' && Behavior::ExtendedPartitioning.is_enabled() => {
+        None if inherited != 0 && kind != RelKind::ForeignTable => Ok(inherited),
+        _ if matches!(kind, RelKind::Table | RelKind::MatView) => resolve_table_method(scope, specified),
+        Some(_) if kind == RelKind::PartitionedTable && Behavior::ExtendedPartitioning.is_enabled() => {
             resolve_table_method(scope, specified)
         }
         None => Ok(0),

@@ -13,6 +13,7 @@ use crate::ddl::objects::lookup::{check_may_maintain, lock_existing_relation};
 use crate::ddl::tables::rewrite::rebuild_index;
 use crate::ddl::tables::row_check::schema_name;
 use crate::steps::TransactionSteps;
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -27,11 +28,11 @@ pub fn create_index_concurrently(steps: &mut dyn TransactionSteps, create: &Crea
     steps.tx().check_outside_block("CREATE INDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;
     let table = lock_existing_relation(steps.tx(), &create.relation.name, LockMode::ShareUpdateExclusive)?;
-    if table.kind == 'p' {
+    if table.kind == RelKind::PartitionedTable {
         let message = format!("cannot create index on partitioned table \"{}\" concurrently", table.name);
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    if table.class.relpersistence == 't' {
+    if table.class.relpersistence.is_temporary() {
         // No other session can see a temporary table, so build the index normally.
         return create_index_in_transaction(
             steps.tx(),
@@ -69,11 +70,11 @@ pub fn drop_index_concurrently(steps: &mut dyn TransactionSteps, statement: &Dro
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     };
     let (address, table) = (ObjectAddress::relation(index.oid), scope.relation(index.table)?);
-    if table.kind == 'p' && table.persistence != 't' {
+    if table.kind == RelKind::PartitionedTable && !table.persistence.is_temporary() {
         let message = format!("cannot drop partitioned index \"{}\" concurrently", index.name);
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    if table.class.relpersistence == 't' {
+    if table.class.relpersistence.is_temporary() {
         drop(scope);
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     }
@@ -118,15 +119,21 @@ pub fn reindex_concurrently(
     let scope = StatementScope::current(steps.tx())?;
     let found = scope.require_relation_by_name(name)?;
     let indexes = match kind {
-        ReindexKind::Index if found.kind == 'i' => vec![found.oid],
-        ReindexKind::Table if matches!(found.kind, 'r' | 'm') => found.indexes.to_vec(),
-        _ if matches!((kind, found.kind), (ReindexKind::Index, 'I') | (ReindexKind::Table, 'p')) => {
+        ReindexKind::Index if found.kind == RelKind::Index => vec![found.oid],
+        ReindexKind::Table if matches!(found.kind, RelKind::Table | RelKind::MatView) => {
+            found.indexes.to_vec()
+        }
+        _ if matches!(
+            (kind, found.kind),
+            (ReindexKind::Index, RelKind::PartitionedIndex) | (ReindexKind::Table, RelKind::PartitionedTable)
+        ) =>
+        {
             let mut leaves = Vec::new();
             for (oid, _) in scope.catalog().all_inheritors(found.oid)? {
                 let part = scope.relation(oid)?;
                 match part.kind {
-                    'i' => leaves.push(oid),
-                    'r' => leaves.extend(&part.indexes),
+                    RelKind::Index => leaves.push(oid),
+                    RelKind::Table => leaves.extend(&part.indexes),
                     _ => {}
                 }
             }
@@ -191,7 +198,7 @@ fn filter_reindexable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>
     for oid in indexes {
         let Some(index) = scope.catalog().index_by_oid(*oid)? else { continue };
         let table = scope.relation(index.table)?;
-        if index.row.indisvalid && !index.row.indisexclusion || table.persistence == 't' {
+        if index.row.indisvalid && !index.row.indisexclusion || table.persistence.is_temporary() {
             chosen.push(*oid);
             continue;
         }
@@ -216,7 +223,7 @@ fn replace_index(steps: &mut dyn TransactionSteps, index: Oid) -> PgResult<()> {
     // The index may have been dropped while waiting for the lock.
     let Some(old) = scope.catalog().index_by_oid(index)? else { return Ok(()) };
     let table = scope.relation(old.table)?;
-    if table.class.relpersistence == 't' {
+    if table.class.relpersistence.is_temporary() {
         drop(scope);
         return rebuild_index(steps.tx(), table.oid, index);
     }

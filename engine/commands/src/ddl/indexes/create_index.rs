@@ -6,7 +6,7 @@ use crate::ddl::partitions::partition_index::{check_key_covers_partition_key, fi
 use crate::ddl::tables::storage_options::index_options;
 use crate::ddl::tables::truncate::check_not_in_use;
 use redoubt_catalog::ddl::{Ddl, NewIndex};
-use redoubt_catalog::{IndexMethod, Relation};
+use redoubt_catalog::{IndexMethod, RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::CreateIndex;
@@ -158,18 +158,11 @@ pub(crate) fn btree_index_definition(name: String, table: Oid, columns: IndexCol
 
 /// Checks that the relation is of a kind that can have indexes.
 pub(crate) fn check_indexable(table: &Relation) -> PgResult<()> {
-    let what = match table.kind {
-        'r' | 'm' | 'p' => return Ok(()),
-        'v' => "views",
-        'i' | 'I' => "indexes",
-        'S' => "sequences",
-        'c' => "composite types",
-        'f' => "foreign tables",
-        _ => "TOAST tables",
-    };
+    if matches!(table.kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable) {
+        return Ok(());
+    }
     let message = format!("cannot create index on relation \"{}\"", table.name);
-    Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-        .detail(format!("This operation is not supported for {what}.")))
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(table.kind.unsupported_detail()))
 }
 
 /// Checks that an index has at most [`MAX_INDEX_COLUMNS`] columns.

@@ -9,7 +9,7 @@ use crate::ddl::tables::truncate::in_use_error;
 use crate::options::option_boolean;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgClass;
-use redoubt_catalog::{Relation, is_system_relation};
+use redoubt_catalog::{RelKind, Relation, is_system_relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DefElem, ObjectName, ReindexKind};
@@ -40,13 +40,13 @@ pub fn reindex(
         ReindexKind::Index => reindex_index(tx, options, name),
         ReindexKind::Table => {
             let table = lock_for_reindex(tx, name)?;
-            if !matches!(table.kind, 'r' | 'm' | 'p') {
+            if !matches!(table.kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable) {
                 let message = format!("\"{}\" is not a table or materialized view", table.name);
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
             }
             let scope = StatementScope::current(tx)?;
             check_may_maintain(&scope, &table)?;
-            if table.kind == 'p' {
+            if table.kind == RelKind::PartitionedTable {
                 tx.check_outside_block("REINDEX TABLE")?;
                 return reindex_each_table(
                     tx,
@@ -73,7 +73,7 @@ pub fn reindex(
 fn lock_for_reindex(tx: Transaction<'_>, name: &ObjectName) -> PgResult<std::sync::Arc<Relation>> {
     let scope = StatementScope::current(tx)?;
     let seen = scope.require_relation_by_name(name)?;
-    if !matches!(seen.kind, 'r' | 'm') {
+    if !matches!(seen.kind, RelKind::Table | RelKind::MatView) {
         return lock_existing_relation(tx, name, LockMode::Share);
     }
     check_may_maintain(&scope, &seen)?;
@@ -94,12 +94,12 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     };
     check_may_maintain(&scope, &seen)?;
-    if seen.kind == 'I' {
+    if seen.kind == RelKind::PartitionedIndex {
         tx.check_outside_block("REINDEX INDEX")?;
         tx.lock_relation(&scope, index.table, LockMode::Share)?;
         for (oid, _) in scope.catalog().all_inheritors(index.oid)? {
             if let Some(part) = scope.catalog().index_by_oid(oid)?
-                && scope.relation(oid)?.kind == 'i'
+                && scope.relation(oid)?.kind == RelKind::Index
             {
                 tx.lock_relation(&scope, part.table, LockMode::AccessExclusive)?;
                 options.rebuild_one_index(tx, part.table, oid)?;
@@ -176,9 +176,10 @@ pub(crate) fn tables_to_reindex(
         check_object_owner(&scope, whole, false)?;
     }
     classes.retain(|class| {
-        matches!(class.relkind, 'r' | 'm')
+        matches!(class.relkind, RelKind::Table | RelKind::MatView)
             && (!class.relisshared || may_all)
-            && (class.relpersistence != 't' || scope.session_temp_schema() == Some(class.relnamespace))
+            && (!class.relpersistence.is_temporary()
+                || scope.session_temp_schema() == Some(class.relnamespace))
     });
     classes.sort_by_key(|class| class.oid);
     Ok(classes.into_iter().map(|class| class.oid).collect())

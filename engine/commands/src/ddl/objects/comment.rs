@@ -6,12 +6,12 @@ use crate::ddl::data_types::cast::find_cast;
 use crate::ddl::roles::owner::{check_object_owner, object_owner_info};
 use crate::ddl::roles::role::{may_create_roles, role_oid_by_name};
 use redoubt_analyze::resolve_type_name;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CommentTarget, ObjectName, ObjectRef, ObjectType, TypeName};
-use redoubt_statement::object_names::{relation_display_name, unsupported_relkind_detail};
+use redoubt_statement::object_names::relation_display_name;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
@@ -126,15 +126,15 @@ fn resolve_relation_target(
     name: &ObjectName,
 ) -> PgResult<Arc<Relation>> {
     let relation = lock_existing_relation(tx, name, LockMode::ShareUpdateExclusive)?;
-    let (what, kinds) = match object {
-        ObjectType::Table => ("a table", "rp"),
-        ObjectType::Index => ("an index", "iI"),
-        ObjectType::Sequence => ("a sequence", "S"),
-        ObjectType::View => ("a view", "v"),
-        ObjectType::MaterializedView => ("a materialized view", "m"),
-        _ => ("a foreign table", "f"),
+    let (what, kinds): (_, &[RelKind]) = match object {
+        ObjectType::Table => ("a table", &[RelKind::Table, RelKind::PartitionedTable]),
+        ObjectType::Index => ("an index", &[RelKind::Index, RelKind::PartitionedIndex]),
+        ObjectType::Sequence => ("a sequence", &[RelKind::Sequence]),
+        ObjectType::View => ("a view", &[RelKind::View]),
+        ObjectType::MaterializedView => ("a materialized view", &[RelKind::MatView]),
+        _ => ("a foreign table", &[RelKind::ForeignTable]),
     };
-    if kinds.contains(relation.kind) {
+    if kinds.contains(&relation.kind) {
         return Ok(relation);
     }
     let message = format!("\"{}\" is not {what}", relation.name);
@@ -152,16 +152,23 @@ fn resolve_column_target(tx: Transaction<'_>, name: &ObjectName) -> PgResult<Obj
     let table = ObjectName { parts: qualifiers.to_vec() };
     let relation = lock_existing_relation(tx, &table, LockMode::ShareUpdateExclusive)?;
     let found = relation.attributes.iter().find(|row| !row.attisdropped && *row.attname == *column.name);
-    let system = redoubt_catalog::ddl::system_column(column.as_str()).filter(|_| relation.kind == 'r');
+    let system =
+        redoubt_catalog::ddl::system_column(column.as_str()).filter(|_| relation.kind == RelKind::Table);
     let attnum = found.map(|row| row.attnum).or(system.map(|(attnum, _)| attnum)).ok_or_else(|| {
         let message = format!("column \"{}\" of relation \"{}\" does not exist", column.name, relation.name);
         PgError::new(code::UNDEFINED_COLUMN, message)
     })?;
-    if !matches!(relation.kind, 'r' | 'v' | 'm' | 'c' | 'f' | 'p') {
+    if !matches!(
+        relation.kind,
+        RelKind::Table
+            | RelKind::View
+            | RelKind::MatView
+            | RelKind::CompositeType
+            | RelKind::ForeignTable
+            | RelKind::PartitionedTable
+    ) {
         let message = format!("cannot set comment on relation \"{}\"", relation.name);
-        return Err(
-            PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(relation.kind))
-        );
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(relation.kind.unsupported_detail()));
     }
     Ok(ObjectAddress::column(relation.oid, attnum))
 }

@@ -4,8 +4,8 @@
 use super::find_object::find_object;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::tables::truncate::{check_not_in_use, in_use_error};
-use redoubt_catalog::WriteStore;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, DropResult, ObjectAddress, class};
+use redoubt_catalog::{RelKind, WriteStore};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_sql::tree::{Drop, DropBehavior, ObjectRef, ObjectType};
 use redoubt_statement::scope::StatementScope;
@@ -88,9 +88,10 @@ pub(crate) fn drop_objects_unless_in_use(
     }
     let find = |object: &ObjectAddress| used.iter().find(|used| ObjectAddress::relation(used.oid) == *object);
     match dropped.objects.iter().find_map(find) {
-        Some(used) => {
-            Err(in_use_error(if used.kind == 'i' { "DROP INDEX" } else { "DROP TABLE" }, &used.name))
-        }
+        Some(used) => Err(in_use_error(
+            if used.kind == RelKind::Index { "DROP INDEX" } else { "DROP TABLE" },
+            &used.name,
+        )),
         None => Ok(dropped),
     }
 }

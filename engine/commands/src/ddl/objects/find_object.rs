@@ -3,8 +3,8 @@
 use super::comment::resolve_object_by_name;
 use crate::ddl::routines::operator::find_named_operator;
 use crate::ddl::tables::trigger::find_trigger;
-use redoubt_catalog::Type;
 use redoubt_catalog::ddl::{ObjectAddress, class};
+use redoubt_catalog::{RelKind, Type};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ObjectName, ObjectRef, ObjectType, ParameterMode};
@@ -55,13 +55,13 @@ fn find_relation_object(
     object: ObjectType,
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
-    let (word, kinds): (&str, &[char]) = match object {
-        ObjectType::Table => ("table", &['r', 'p']),
-        ObjectType::Index => ("index", &['i', 'I']),
-        ObjectType::Sequence => ("sequence", &['S']),
-        ObjectType::View => ("view", &['v']),
-        ObjectType::MaterializedView => ("materialized view", &['m']),
-        _ => ("foreign table", &['f']),
+    let (word, kinds): (&str, &[RelKind]) = match object {
+        ObjectType::Table => ("table", &[RelKind::Table, RelKind::PartitionedTable]),
+        ObjectType::Index => ("index", &[RelKind::Index, RelKind::PartitionedIndex]),
+        ObjectType::Sequence => ("sequence", &[RelKind::Sequence]),
+        ObjectType::View => ("view", &[RelKind::View]),
+        ObjectType::MaterializedView => ("materialized view", &[RelKind::MatView]),
+        _ => ("foreign table", &[RelKind::ForeignTable]),
     };
     let Some(relation) = scope.find_relation(name)? else {
         if let Some(schema) = name.schema() {

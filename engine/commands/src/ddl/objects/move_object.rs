@@ -4,9 +4,9 @@ use super::rename::lock_relation_for_alter;
 use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::roles::role::role_oid;
-use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ObjectRef, ObjectType, RoleSpec};
@@ -47,7 +47,7 @@ pub fn set_schema(
     let found = lock_relation_for_alter(tx, &target.name, object, LockMode::AccessExclusive, if_exists)?;
     let Some(relation) = found else { return Ok(()) };
     let scope = StatementScope::current(tx)?;
-    if matches!(relation.kind, 'i' | 'I') {
+    if relation.kind.is_index() {
         let message = format!("cannot change schema of index \"{}\"", relation.name);
         return Err(
             PgError::new(code::WRONG_OBJECT_TYPE, message).hint("Change the schema of the table instead.")
@@ -130,7 +130,7 @@ pub(crate) fn alter_relation_owner(tx: Transaction<'_>, relation: Oid, new_owner
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(relation)?;
     let owner = role_oid(&scope, new_owner)?;
-    if matches!(relation.kind, 'i' | 'I') {
+    if relation.kind.is_index() {
         if relation.owner != owner {
             let message = format!("cannot change owner of index \"{}\"", relation.name);
             let warning = PgError::report(Severity::Warning, code::WRONG_OBJECT_TYPE, message);
@@ -191,7 +191,7 @@ fn table_of_sequence(
     scope: &StatementScope<'_>,
     sequence: &Relation,
 ) -> PgResult<Option<std::sync::Arc<Relation>>> {
-    if sequence.kind != 'S' {
+    if sequence.kind != RelKind::Sequence {
         return Ok(None);
     }
     let ddl = Ddl::new(scope.store(), &scope.search_path);
@@ -221,7 +221,12 @@ fn owned_sequences(scope: &StatementScope<'_>, ddl: &Ddl<'_>, table: &Relation) 
             && row.objsubid == 0
             && row.refobjsubid != 0
             && matches!(row.deptype, 'a' | 'i');
-        if is_owned && scope.catalog().relation_by_oid(row.objid)?.is_some_and(|other| other.kind == 'S') {
+        if is_owned
+            && scope
+                .catalog()
+                .relation_by_oid(row.objid)?
+                .is_some_and(|other| other.kind == RelKind::Sequence)
+        {
             found.push(row.objid);
         }
     }

@@ -8,11 +8,10 @@ use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::roles::role::rename_role;
 use crate::ddl::tables::trigger::rename_trigger;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class, system_column};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{ObjectName, ObjectType, Rename};
-use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -64,14 +63,13 @@ fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         return rename_toast(tx, name, rename.new_name.as_str());
     }
     // Queries access an index by OID, so renaming one need not block them.
-    let is_index =
-        rename.object == ObjectType::Index && seen.is_none_or(|seen| matches!(seen.kind, 'i' | 'I'));
+    let is_index = rename.object == ObjectType::Index && seen.is_none_or(|seen| seen.kind.is_index());
     let mode = if is_index { LockMode::ShareUpdateExclusive } else { LockMode::AccessExclusive };
     let Some(relation) = lock_relation_for_alter(tx, name, rename.object, mode, rename.if_exists)? else {
         return Ok(());
     };
     let scope = StatementScope::current(tx)?;
-    if !matches!(relation.kind, 'i' | 'I') {
+    if !relation.kind.is_index() {
         tx.lock_relation(&scope, relation.oid, LockMode::AccessExclusive)?;
     }
     scope.check_may_create_in(relation.namespace)?;
@@ -94,17 +92,25 @@ fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let found =
         lock_relation_for_alter(tx, &rename.target.name, rename.relation_kind, mode, rename.if_exists)?;
     let Some(relation) = found else { return Ok(()) };
-    if !matches!(relation.kind, 'r' | 'v' | 'm' | 'c' | 'i' | 'I' | 'f' | 'p') {
+    if !matches!(
+        relation.kind,
+        RelKind::Table
+            | RelKind::View
+            | RelKind::MatView
+            | RelKind::CompositeType
+            | RelKind::Index
+            | RelKind::PartitionedIndex
+            | RelKind::ForeignTable
+            | RelKind::PartitionedTable
+    ) {
         let message = format!("cannot rename columns of relation \"{}\"", relation.name);
-        return Err(
-            PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(relation.kind))
-        );
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(relation.kind.unsupported_detail()));
     }
     if relation.class.reloftype != 0 {
         return crate::ddl::tables::typed_table::reject_for_typed_table("rename column of");
     }
     if !relation.attributes.iter().any(|a| !a.attisdropped && *a.attname == *old.name) {
-        if system_column(old.as_str()).is_some() && !matches!(relation.kind, 'v' | 'i') {
+        if system_column(old.as_str()).is_some() && !matches!(relation.kind, RelKind::View | RelKind::Index) {
             let message = format!("cannot rename system column \"{}\"", old.name);
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
@@ -177,11 +183,11 @@ pub(crate) fn lock_relation_for_alter(
 fn check_alterable(scope: &StatementScope<'_>, relation: &Relation, object: ObjectType) -> PgResult<()> {
     check_owner(scope, relation)?;
     let wanted = match object {
-        ObjectType::Sequence => Some(("a sequence", &['S'] as &[char])),
-        ObjectType::Type => Some(("a composite type", &['c'] as &[char])),
-        ObjectType::View => Some(("a view", &['v'] as &[char])),
-        ObjectType::MaterializedView => Some(("a materialized view", &['m'] as &[char])),
-        ObjectType::ForeignTable => Some(("a foreign table", &['f'] as &[char])),
+        ObjectType::Sequence => Some(("a sequence", &[RelKind::Sequence] as &[RelKind])),
+        ObjectType::Type => Some(("a composite type", &[RelKind::CompositeType] as &[RelKind])),
+        ObjectType::View => Some(("a view", &[RelKind::View] as &[RelKind])),
+        ObjectType::MaterializedView => Some(("a materialized view", &[RelKind::MatView] as &[RelKind])),
+        ObjectType::ForeignTable => Some(("a foreign table", &[RelKind::ForeignTable] as &[RelKind])),
         _ => None,
     };
     let wrong = |message: String| PgError::new(code::WRONG_OBJECT_TYPE, message);
@@ -190,7 +196,7 @@ fn check_alterable(scope: &StatementScope<'_>, relation: &Relation, object: Obje
     {
         return Err(wrong(format!("\"{}\" is not {what}", relation.name)));
     }
-    if relation.kind == 'c' && object != ObjectType::Type {
+    if relation.kind == RelKind::CompositeType && object != ObjectType::Type {
         let message = format!("\"{}\" is a composite type", relation.name);
         return Err(wrong(message).hint("Use ALTER TYPE instead."));
     }

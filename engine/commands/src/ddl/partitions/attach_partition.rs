@@ -16,8 +16,8 @@ use crate::ddl::tables::inheritance::{
     check_no_transition_row_triggers, lock_inheritance_tree, merge_columns_into_existing,
     merge_constraints_into_existing,
 };
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ObjectName, PartitionBound};
@@ -70,11 +70,10 @@ pub(crate) fn attach_partition(
 
 fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
-    if !matches!(table.kind, 'r' | 'p' | 'f') {
+    if !matches!(table.kind, RelKind::Table | RelKind::PartitionedTable | RelKind::ForeignTable) {
         let message =
             format!("ALTER action ATTACH PARTITION cannot be performed on relation \"{}\"", table.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-            .detail(redoubt_statement::object_names::unsupported_relkind_detail(table.kind)));
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(table.kind.unsupported_detail()));
     }
     if table.class.relispartition {
         return wrong(format!("\"{}\" is already a partition", table.name));
@@ -85,14 +84,14 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
     if !table.parents.is_empty() {
         return wrong("cannot attach inheritance child as partition".into());
     }
-    if table.kind == 'r' && !scope.catalog().direct_children(table.oid)?.is_empty() {
+    if table.kind == RelKind::Table && !scope.catalog().direct_children(table.oid)?.is_empty() {
         return wrong("cannot attach inheritance parent as partition".into());
     }
     if scope.catalog().all_inheritors(table.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
         return Err(PgError::new(code::DUPLICATE_TABLE, "circular inheritance not allowed")
             .detail(format!("\"{}\" is already a child of \"{}\".", parent.name, table.name)));
     }
-    match (parent.persistence == 't', table.persistence == 't') {
+    match (parent.persistence.is_temporary(), table.persistence.is_temporary()) {
         (true, false) => {
             return wrong(format!(
                 "cannot attach a permanent relation as partition of temporary relation \"{}\"",

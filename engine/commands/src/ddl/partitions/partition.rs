@@ -14,7 +14,7 @@ use crate::ddl::tables::row_check::{any_row_fails, constraints_imply, qualified_
 use crate::ddl::tables::truncate::check_not_in_use;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress};
 use redoubt_catalog::rows::PgPartitionedTable;
-use redoubt_catalog::{Relation, index_oids};
+use redoubt_catalog::{RelKind, RelPersistence, Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_plan::partition::PartitionBound;
@@ -39,7 +39,7 @@ pub(crate) struct NewPartition<'c> {
 pub(crate) fn lock_partitioned_table(
     tx: Transaction<'_>,
     name: &ObjectName,
-    persistence: char,
+    persistence: RelPersistence,
 ) -> PgResult<Arc<Relation>> {
     let parent = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
     check_is_partitioned(tx, &parent, persistence)?;
@@ -50,15 +50,15 @@ pub(crate) fn lock_partitioned_table(
 pub(crate) fn check_is_partitioned(
     tx: Transaction<'_>,
     parent: &Relation,
-    persistence: char,
+    persistence: RelPersistence,
 ) -> PgResult<()> {
     let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
-    if parent.kind != 'p' {
+    if parent.kind != RelKind::PartitionedTable {
         let message = format!("\"{}\" is not partitioned", parent.name);
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
     let name = &parent.name;
-    match (parent.persistence == 't', persistence == 't') {
+    match (parent.persistence.is_temporary(), persistence.is_temporary()) {
         (true, false) => {
             wrong(format!("cannot create a permanent relation as partition of temporary relation \"{name}\""))
         }

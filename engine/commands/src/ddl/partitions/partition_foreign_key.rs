@@ -12,9 +12,9 @@ use crate::ddl::constraints::alter_constraint::validate_foreign_key;
 use crate::ddl::constraints::foreign_key::check_references;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::{lock_children_in_mode, lock_descendants};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class};
 use redoubt_catalog::rows::{PgConstraint, PgTrigger};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
@@ -60,7 +60,7 @@ pub(crate) fn propagate_foreign_key(
     check: bool,
 ) -> PgResult<()> {
     let table = load_relation(tx, table)?;
-    if table.kind != 'p' {
+    if table.kind != RelKind::PartitionedTable {
         return Ok(());
     }
     let key = table.foreign_keys().find(|key| key.oid == constraint);
@@ -83,7 +83,7 @@ fn inherit_foreign_key(
     // The referenced rows must not change until the partition's constraint is visible to all transactions.
     tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
     let scope = StatementScope::current(tx)?;
-    if scope.relation(key.confrelid)?.kind == 'p' {
+    if scope.relation(key.confrelid)?.kind == RelKind::PartitionedTable {
         lock_descendants(tx, key.confrelid, LockMode::ShareRowExclusive)?;
     }
     let scope = StatementScope::current(tx)?;
@@ -115,7 +115,7 @@ fn inherit_foreign_key(
     ddl.create_check_triggers(made)?;
     set_parent_constraint(&ddl, table.oid, made, key.oid)?;
     drop(scope);
-    if table.kind == 'p' {
+    if table.kind == RelKind::PartitionedTable {
         return propagate_foreign_key(tx, table.oid, made, check);
     }
     if check && key.convalidated { check_references(tx, made) } else { Ok(()) }

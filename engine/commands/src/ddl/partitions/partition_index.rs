@@ -11,7 +11,7 @@ use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::lock_children_in_mode;
 use crate::ddl::tables::row_check::schema_name;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewIndex, ObjectAddress, class};
-use redoubt_catalog::{Index, Relation};
+use redoubt_catalog::{Index, RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_plan::CatalogReader;
@@ -38,7 +38,7 @@ pub(crate) fn fill_new_index(
     index: Oid,
     with_partitions: bool,
 ) -> PgResult<()> {
-    if table.kind != 'p' {
+    if table.kind != RelKind::PartitionedTable {
         return build_index(tx, table.oid, index);
     }
     let scope = StatementScope::current(tx)?;
@@ -77,7 +77,7 @@ pub(crate) fn inherit_index(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(partition)?;
-    if table.kind == 'f' {
+    if table.kind == RelKind::ForeignTable {
         let mut top = scope.relation(parent.table)?;
         while let Some(above) = top.parents.first().filter(|_| !parent.row.indisprimary) {
             top = scope.relation(*above)?;
@@ -182,7 +182,7 @@ pub(crate) fn set_parent_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> 
 /// Implements `ALTER INDEX ... ATTACH PARTITION` (PostgreSQL's `ATExecAttachPartitionIdx`).
 pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
     let own = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
-    if !matches!(own.kind, 'i' | 'I') {
+    if !own.kind.is_index() {
         let message = format!("\"{}\" is not an index", own.name);
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
@@ -288,7 +288,7 @@ pub(crate) fn check_key_covers_partition_key(
     exclusion_operators: Option<&[Oid]>,
     word: &str,
 ) -> PgResult<()> {
-    if table.kind != 'p' {
+    if table.kind != RelKind::PartitionedTable {
         return Ok(());
     }
     let env = scope.env();

@@ -7,11 +7,11 @@ use super::partition_foreign_key::{clone_foreign_key, foreign_key_definition, ma
 use crate::ddl::constraints::foreign_key::{format_key, referencing_keys_query};
 use crate::ddl::tables::inheritance::lock_inheritance_tree;
 use crate::ddl::tables::row_check::{query_with_latest_snapshot, schema_name};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{
     Ddl, DeletionBehavior, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class,
 };
 use redoubt_catalog::rows::PgConstraint;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
@@ -31,7 +31,7 @@ fn add_child_constraints(tx: Transaction<'_>, constraint: Oid, name: Option<&str
     let key = scope.catalog().constraint_by_oid(constraint)?;
     let key = key.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
     let referenced = scope.relation(key.confrelid)?;
-    if referenced.kind != 'p' {
+    if referenced.kind != RelKind::PartitionedTable {
         return Ok(());
     }
     let partitions = crate::ddl::partitions::partition::load_partitions(&scope, &referenced)?;

@@ -4,10 +4,10 @@ use super::acl_update::{add_privileges, remove_privileges, select_best_grantor};
 use super::privilege_names::{RequestedPrivileges, object_type_name, parse_privileges};
 use super::role::{permission_denied_error, role_oid};
 use crate::ddl::objects::find_object::find_object;
-use redoubt_catalog::Relation;
 use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, PARAMETER_OWNER_OID, Privileges};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{PgClass, PgParameterAcl, PgProc};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DropBehavior, Grant, GrantTarget, Ident, ObjectRef, ObjectType, RoleSpec};
@@ -101,9 +101,11 @@ fn resolve_grant_target(
                 Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
             };
             match relation.kind {
-                'i' | 'I' => return wrong("an index"),
-                'c' => return wrong("a composite type"),
-                kind if object == ObjectType::Sequence && kind != 'S' => return wrong("not a sequence"),
+                RelKind::Index | RelKind::PartitionedIndex => return wrong("an index"),
+                RelKind::CompositeType => return wrong("a composite type"),
+                kind if object == ObjectType::Sequence && kind != RelKind::Sequence => {
+                    return wrong("not a sequence");
+                }
                 _ => ObjectAddress::relation(relation.oid),
             }
         }
@@ -141,8 +143,12 @@ fn all_objects_in_schemas(
                 let fits = |row: &PgClass| {
                     row.relnamespace == schema
                         && match row.relkind {
-                            'S' => sequences,
-                            'r' | 'v' | 'm' | 'f' | 'p' => !sequences,
+                            RelKind::Sequence => sequences,
+                            RelKind::Table
+                            | RelKind::View
+                            | RelKind::MatView
+                            | RelKind::ForeignTable
+                            | RelKind::PartitionedTable => !sequences,
                             _ => false,
                         }
                 };
@@ -189,7 +195,7 @@ fn grant_on_relation(
     wanted: &RequestedPrivileges,
     change: &AclChange,
 ) -> PgResult<()> {
-    let is_sequence = row.relkind == 'S';
+    let is_sequence = row.relkind == RelKind::Sequence;
     let kind = if is_sequence { AclObjectKind::Sequence } else { AclObjectKind::Table };
     let mut privileges = if wanted.is_all_privileges {
         kind.privileges_for_all_keyword(change.is_grant)

@@ -6,8 +6,8 @@ use crate::ddl::roles::owner::check_object_owner;
 use crate::sequence::{SEQUENCE_ROW_TID, SequenceRow};
 use redoubt_access::{FetchBuf, InsertOptions};
 use redoubt_analyze::{AnalyzeContext, Params, resolve_type_name};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation, NewSequence, ObjectAddress};
+use redoubt_catalog::{RelKind, RelPersistence, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::{Oid, types};
@@ -27,7 +27,7 @@ pub(crate) struct SequenceSpec<'a> {
     pub name: &'a str,
     pub owner: Oid,
     /// The sequence's `pg_class.relpersistence`.
-    pub persistence: char,
+    pub persistence: RelPersistence,
     pub options: &'a [SequenceOption],
     /// The data type to use unless the options specify one.
     pub type_oid: Oid,
@@ -75,7 +75,7 @@ pub(crate) fn make_sequence(
         apply_sequence_options(new.options, None, new.type_oid, new.is_for_identity, |name| {
             sequence_type(scope, name)
         })?;
-    let mut relation = NewRelation::new('S', new.namespace, new.name, new.owner);
+    let mut relation = NewRelation::new(RelKind::Sequence, new.namespace, new.name, new.owner);
     relation.persistence = new.persistence;
     relation.oid = new.oid;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
@@ -107,7 +107,7 @@ pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()
         return Ok(());
     }
     let sequence = scope.require_relation_by_name(&alter.name)?;
-    if sequence.kind != 'S' {
+    if sequence.kind != RelKind::Sequence {
         return Err(cannot_open_error(&sequence.name, sequence.kind, "is not a sequence"));
     }
     check_object_owner(&scope, ObjectAddress::relation(sequence.oid), false)?;
@@ -204,10 +204,12 @@ fn owning_column(
         &ObjectName { parts: qualifiers.to_vec() },
         LockMode::AccessShare,
     )?;
-    if !matches!(table.kind, 'r' | 'f' | 'v' | 'p') {
+    if !matches!(
+        table.kind,
+        RelKind::Table | RelKind::ForeignTable | RelKind::View | RelKind::PartitionedTable
+    ) {
         let message = format!("sequence cannot be owned by relation \"{}\"", table.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-            .detail(redoubt_statement::object_names::unsupported_relkind_detail(table.kind)));
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(table.kind.unsupported_detail()));
     }
     let unfit = |what: &str| {
         let message = format!("sequence must {what} as table it is linked to");

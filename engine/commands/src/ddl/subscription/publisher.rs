@@ -3,9 +3,9 @@
 use super::privileges::{connection_info, needs_password, password_required_error};
 use crate::ddl::columns::recreate::synthetic_name;
 use crate::remote::RemoteConnection;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::collation::{self, CollatorVersion};
 use redoubt_functions::quote_literal;
@@ -77,7 +77,7 @@ pub fn lock_local_table(
     mode: LockMode,
 ) -> PgResult<Arc<Relation>> {
     let table = crate::ddl::objects::lookup::lock_existing_relation(tx, &synthetic_name(schema, name), mode)?;
-    if matches!(table.kind, 'r' | 'p') {
+    if matches!(table.kind, RelKind::Table | RelKind::PartitionedTable) {
         return crate::ddl::objects::lookup::check_not_system(&table).map(|()| table);
     }
     Err(PgError::new(

@@ -1,10 +1,12 @@
 //! Properties of ALTER TABLE subcommands: their names in messages, the relation kinds that they apply to, their
 //! execution order and their lock modes (PostgreSQL's `ATPrepCmd` and `AlterTableGetLockLevel`).
 
-use redoubt_catalog::Relation;
+use redoubt_catalog::RelKind::{
+    CompositeType, ForeignTable, Index, MatView, PartitionedIndex, PartitionedTable, Sequence, Table, View,
+};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{AlterTableCommand as C, TableConstraintKind, TriggerState};
-use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
@@ -83,15 +85,15 @@ pub(crate) fn required_lock_mode(command: &C) -> LockMode {
 /// `42809` if it does not.
 pub(crate) fn check_relkind(command: &C, relation: &Relation) -> PgResult<()> {
     let (name, kinds) = subcommand_name_and_relkinds(command);
-    if kinds.is_empty() || kinds.contains(relation.kind) {
+    if kinds.is_empty() || kinds.contains(&relation.kind) {
         return match relation.kind {
-            'f' => super::foreign_table::check_command_supported(command),
+            ForeignTable => super::foreign_table::check_command_supported(command),
             _ if relation.class.reloftype != 0 => super::typed_table::check_command_allowed(command),
             _ => Ok(()),
         };
     }
     match (command, relation.kind) {
-        (C::AttachPartition { .. } | C::DetachPartition { .. }, 'r')
+        (C::AttachPartition { .. } | C::DetachPartition { .. }, Table)
             if !Behavior::PartitionActionsCheckKind.is_enabled() =>
         {
             return Err(PgError::new(
@@ -99,13 +101,13 @@ pub(crate) fn check_relkind(command: &C, relation: &Relation) -> PgResult<()> {
                 format!("table \"{}\" is not partitioned", relation.name),
             ));
         }
-        (C::SetAccessMethod(_), 'p') => {
+        (C::SetAccessMethod(_), PartitionedTable) => {
             return Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 "cannot change access method of a partitioned table",
             ));
         }
-        (C::Inherit(_), 'p') => {
+        (C::Inherit(_), PartitionedTable) => {
             return Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 "cannot change inheritance of partitioned table",
@@ -114,54 +116,65 @@ pub(crate) fn check_relkind(command: &C, relation: &Relation) -> PgResult<()> {
         _ => {}
     }
     let message = format!("ALTER action {name} cannot be performed on relation \"{}\"", relation.name);
-    Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(relation.kind)))
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(relation.kind.unsupported_detail()))
 }
 
+const LOCAL_TABLES: &[RelKind] = &[Table, PartitionedTable];
+const TABLES: &[RelKind] = &[Table, PartitionedTable, ForeignTable];
+const TABLES_AND_TYPES: &[RelKind] = &[Table, PartitionedTable, ForeignTable, CompositeType];
+const TABLES_AND_VIEWS: &[RelKind] = &[Table, PartitionedTable, View, ForeignTable];
+const LOCAL_TABLES_AND_MAT_VIEWS: &[RelKind] = &[Table, PartitionedTable, MatView];
+const TABLES_AND_MAT_VIEWS: &[RelKind] = &[Table, PartitionedTable, MatView, ForeignTable];
+
 /// Returns a subcommand's name for messages, and the relation kinds that it applies to. An empty list means all kinds.
-pub(crate) fn subcommand_name_and_relkinds(command: &C) -> (&'static str, &'static str) {
+pub(crate) fn subcommand_name_and_relkinds(command: &C) -> (&'static str, &'static [RelKind]) {
     match command {
-        C::AddColumn { .. } => ("ADD COLUMN", "rpfc"),
-        C::DropColumn { .. } => ("DROP COLUMN", "rpfc"),
-        C::AlterType { .. } => ("ALTER COLUMN ... SET DATA TYPE", "rpfc"),
-        C::SetDefault { .. } => ("ALTER COLUMN ... SET DEFAULT", "rpvf"),
-        C::DropDefault { .. } => ("ALTER COLUMN ... DROP DEFAULT", "rpvf"),
-        C::SetNotNull { .. } => ("ALTER COLUMN ... SET NOT NULL", "rpf"),
-        C::DropNotNull { .. } => ("ALTER COLUMN ... DROP NOT NULL", "rpf"),
-        C::SetExpression { .. } => ("ALTER COLUMN ... SET EXPRESSION", "rpf"),
-        C::DropExpression { .. } => ("ALTER COLUMN ... DROP EXPRESSION", "rpf"),
-        C::SetStatistics { .. } => ("ALTER COLUMN ... SET STATISTICS", "rpmiIf"),
-        C::SetStorage { .. } => ("ALTER COLUMN ... SET STORAGE", "rpmf"),
-        C::SetCompression { .. } => ("ALTER COLUMN ... SET COMPRESSION", "rpm"),
-        C::SetColumnOptions { .. } => ("ALTER COLUMN ... SET", "rpmf"),
-        C::ResetColumnOptions { .. } => ("ALTER COLUMN ... RESET", "rpmf"),
-        C::AddIdentity { .. } => ("ALTER COLUMN ... ADD IDENTITY", "rpvf"),
-        C::SetIdentity { .. } => ("ALTER COLUMN ... SET", "rpvf"),
-        C::DropIdentity { .. } => ("ALTER COLUMN ... DROP IDENTITY", "rpvf"),
-        C::AddConstraint(_) => ("ADD CONSTRAINT", "rpf"),
-        C::AlterConstraint { .. } => ("ALTER CONSTRAINT", "rp"),
-        C::ValidateConstraint { .. } => ("VALIDATE CONSTRAINT", "rpf"),
-        C::DropConstraint { .. } => ("DROP CONSTRAINT", "rpf"),
-        C::OwnerTo(_) => ("OWNER TO", ""),
-        C::ClusterOn { .. } => ("CLUSTER ON", "rpm"),
-        C::SetWithoutCluster => ("SET WITHOUT CLUSTER", "rpm"),
-        C::SetLogged => ("SET LOGGED", Behavior::NoUnloggedPartitionedTables.select_if_enabled("rS", "rpS")),
-        C::SetUnlogged => {
-            ("SET UNLOGGED", Behavior::NoUnloggedPartitionedTables.select_if_enabled("rS", "rpS"))
+        C::AddColumn { .. } => ("ADD COLUMN", TABLES_AND_TYPES),
+        C::DropColumn { .. } => ("DROP COLUMN", TABLES_AND_TYPES),
+        C::AlterType { .. } => ("ALTER COLUMN ... SET DATA TYPE", TABLES_AND_TYPES),
+        C::SetDefault { .. } => ("ALTER COLUMN ... SET DEFAULT", TABLES_AND_VIEWS),
+        C::DropDefault { .. } => ("ALTER COLUMN ... DROP DEFAULT", TABLES_AND_VIEWS),
+        C::SetNotNull { .. } => ("ALTER COLUMN ... SET NOT NULL", TABLES),
+        C::DropNotNull { .. } => ("ALTER COLUMN ... DROP NOT NULL", TABLES),
+        C::SetExpression { .. } => ("ALTER COLUMN ... SET EXPRESSION", TABLES),
+        C::DropExpression { .. } => ("ALTER COLUMN ... DROP EXPRESSION", TABLES),
+        C::SetStatistics { .. } => (
+            "ALTER COLUMN ... SET STATISTICS",
+            &[Table, PartitionedTable, MatView, Index, PartitionedIndex, ForeignTable],
+        ),
+        C::SetStorage { .. } => ("ALTER COLUMN ... SET STORAGE", TABLES_AND_MAT_VIEWS),
+        C::SetCompression { .. } => ("ALTER COLUMN ... SET COMPRESSION", LOCAL_TABLES_AND_MAT_VIEWS),
+        C::SetColumnOptions { .. } => ("ALTER COLUMN ... SET", TABLES_AND_MAT_VIEWS),
+        C::ResetColumnOptions { .. } => ("ALTER COLUMN ... RESET", TABLES_AND_MAT_VIEWS),
+        C::AddIdentity { .. } => ("ALTER COLUMN ... ADD IDENTITY", TABLES_AND_VIEWS),
+        C::SetIdentity { .. } => ("ALTER COLUMN ... SET", TABLES_AND_VIEWS),
+        C::DropIdentity { .. } => ("ALTER COLUMN ... DROP IDENTITY", TABLES_AND_VIEWS),
+        C::AddConstraint(_) => ("ADD CONSTRAINT", TABLES),
+        C::AlterConstraint { .. } => ("ALTER CONSTRAINT", LOCAL_TABLES),
+        C::ValidateConstraint { .. } => ("VALIDATE CONSTRAINT", TABLES),
+        C::DropConstraint { .. } => ("DROP CONSTRAINT", TABLES),
+        C::OwnerTo(_) => ("OWNER TO", &[]),
+        C::ClusterOn { .. } => ("CLUSTER ON", LOCAL_TABLES_AND_MAT_VIEWS),
+        C::SetWithoutCluster => ("SET WITHOUT CLUSTER", LOCAL_TABLES_AND_MAT_VIEWS),
+        C::SetLogged => ("SET LOGGED", may_be_unlogged()),
+        C::SetUnlogged => ("SET UNLOGGED", may_be_unlogged()),
+        C::SetWithoutOids => ("SET WITHOUT OIDS", TABLES),
+        C::SetAccessMethod(_) => (
+            "SET ACCESS METHOD",
+            Behavior::ExtendedPartitioning.select_if_enabled(LOCAL_TABLES_AND_MAT_VIEWS, &[Table, MatView]),
+        ),
+        C::SetTablespace(_) => {
+            ("SET TABLESPACE", &[Table, PartitionedTable, MatView, Index, PartitionedIndex])
         }
-        C::SetWithoutOids => ("SET WITHOUT OIDS", "rpf"),
-        C::SetAccessMethod(_) => {
-            ("SET ACCESS METHOD", Behavior::ExtendedPartitioning.select_if_enabled("rpm", "rm"))
-        }
-        C::SetTablespace(_) => ("SET TABLESPACE", "rpmiI"),
-        C::SetOptions(_) => ("SET", "rpvmiI"),
-        C::ResetOptions(_) => ("RESET", "rpvmiI"),
-        C::Inherit(_) => ("INHERIT", "rf"),
-        C::NoInherit(_) => ("NO INHERIT", "rf"),
-        C::OfType(_) => ("OF", "rp"),
-        C::ForeignOptions { column: None, .. } => ("OPTIONS", "f"),
-        C::ForeignOptions { .. } => ("ALTER COLUMN ... OPTIONS", "f"),
-        C::NotOf => ("NOT OF", "rp"),
-        C::ReplicaIdentity(_) => ("REPLICA IDENTITY", "rpm"),
+        C::SetOptions(_) => ("SET", &[Table, PartitionedTable, View, MatView, Index, PartitionedIndex]),
+        C::ResetOptions(_) => ("RESET", &[Table, PartitionedTable, View, MatView, Index, PartitionedIndex]),
+        C::Inherit(_) => ("INHERIT", &[Table, ForeignTable]),
+        C::NoInherit(_) => ("NO INHERIT", &[Table, ForeignTable]),
+        C::OfType(_) => ("OF", LOCAL_TABLES),
+        C::ForeignOptions { column: None, .. } => ("OPTIONS", &[ForeignTable]),
+        C::ForeignOptions { .. } => ("ALTER COLUMN ... OPTIONS", &[ForeignTable]),
+        C::NotOf => ("NOT OF", LOCAL_TABLES),
+        C::ReplicaIdentity(_) => ("REPLICA IDENTITY", LOCAL_TABLES_AND_MAT_VIEWS),
         C::SetTriggerState { state, .. } => (
             match state {
                 TriggerState::Enabled => "ENABLE TRIGGER",
@@ -169,7 +182,7 @@ pub(crate) fn subcommand_name_and_relkinds(command: &C) -> (&'static str, &'stat
                 TriggerState::Always => "ENABLE ALWAYS TRIGGER",
                 TriggerState::Replica => "ENABLE REPLICA TRIGGER",
             },
-            "rpf",
+            TABLES,
         ),
         C::SetRuleState { state, .. } => (
             match state {
@@ -178,14 +191,19 @@ pub(crate) fn subcommand_name_and_relkinds(command: &C) -> (&'static str, &'stat
                 TriggerState::Always => "ENABLE ALWAYS RULE",
                 TriggerState::Replica => "ENABLE REPLICA RULE",
             },
-            "rp",
+            LOCAL_TABLES,
         ),
-        C::RowSecurity { enable: true } => ("ENABLE ROW SECURITY", "rp"),
-        C::RowSecurity { enable: false } => ("DISABLE ROW SECURITY", "rp"),
-        C::ForceRowSecurity { force: true } => ("FORCE ROW SECURITY", "rp"),
-        C::ForceRowSecurity { force: false } => ("NO FORCE ROW SECURITY", "rp"),
-        C::AttachPartition { .. } => ("ATTACH PARTITION", "pI"),
-        C::DetachPartition { finalize: true, .. } => ("DETACH PARTITION ... FINALIZE", "p"),
-        C::DetachPartition { .. } => ("DETACH PARTITION", "p"),
+        C::RowSecurity { enable: true } => ("ENABLE ROW SECURITY", LOCAL_TABLES),
+        C::RowSecurity { enable: false } => ("DISABLE ROW SECURITY", LOCAL_TABLES),
+        C::ForceRowSecurity { force: true } => ("FORCE ROW SECURITY", LOCAL_TABLES),
+        C::ForceRowSecurity { force: false } => ("NO FORCE ROW SECURITY", LOCAL_TABLES),
+        C::AttachPartition { .. } => ("ATTACH PARTITION", &[PartitionedTable, PartitionedIndex]),
+        C::DetachPartition { finalize: true, .. } => ("DETACH PARTITION ... FINALIZE", &[PartitionedTable]),
+        C::DetachPartition { .. } => ("DETACH PARTITION", &[PartitionedTable]),
     }
+}
+
+fn may_be_unlogged() -> &'static [RelKind] {
+    Behavior::NoUnloggedPartitionedTables
+        .select_if_enabled(&[Table, Sequence][..], &[Table, PartitionedTable, Sequence])
 }

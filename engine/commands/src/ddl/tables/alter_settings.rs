@@ -9,8 +9,8 @@ use crate::ddl::columns::generated::{not_generated_error, remove_expression, uns
 use crate::ddl::constraints::alter_constraint::validate_foreign_key;
 use crate::ddl::objects::move_object::lock_owned_sequences;
 use crate::ddl::views::view::view_options;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::{RelKind, RelPersistence, Relation};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DefElem, Ident};
@@ -97,7 +97,7 @@ pub(crate) fn set_statistics_target(
     target: i32,
 ) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
-    let is_index = matches!(relation.kind, 'i' | 'I');
+    let is_index = relation.kind.is_index();
     if !is_index && name.is_none() {
         let message = "cannot refer to non-index column by number";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -183,8 +183,10 @@ pub(crate) fn set_relation_options(
             }
             remove_options(before, options)
         }
-        (false, 'i' | 'I') => index_options(relation.class.relam, before, options)?,
-        (false, 'v') => {
+        (false, RelKind::Index | RelKind::PartitionedIndex) => {
+            index_options(relation.class.relam, before, options)?
+        }
+        (false, RelKind::View) => {
             let checked = has_check_option(options);
             if checked {
                 check_updatable(&scope, &relation)?;
@@ -193,11 +195,13 @@ pub(crate) fn set_relation_options(
             all.extend(view_options(options, None)?);
             Some(all)
         }
-        (false, 'p') => super::storage_options::check_partitioned_table_options(options)
-            .and(table_options(before, options))?,
+        (false, RelKind::PartitionedTable) => {
+            super::storage_options::check_partitioned_table_options(options)
+                .and(table_options(before, options))?
+        }
         (false, _) => table_options(before, options)?,
     };
-    if matches!(relation.kind, 'r' | 'm') {
+    if matches!(relation.kind, RelKind::Table | RelKind::MatView) {
         // Touch the table's change counters so that autovacuum reconsiders it, since its thresholds may have changed.
         tx.count_changes(relation.oid, redoubt_exec::ChangeCounts::default());
     }
@@ -219,10 +223,10 @@ fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> 
 
 /// Implements SET LOGGED and SET UNLOGGED. A table's data is logged either way, because storage builds all pages from
 /// the log. Only the persistence recorded in the catalogs changes. It determines which tables may reference each other.
-pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char) -> PgResult<()> {
+pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: RelPersistence) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
-    let word = if persistence == 'p' { "logged" } else { "unlogged" };
-    if relation.persistence == 't' {
+    let word = if persistence == RelPersistence::Permanent { "logged" } else { "unlogged" };
+    if relation.persistence.is_temporary() {
         let message =
             format!("cannot change logged status of table \"{}\" because it is temporary", relation.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
@@ -240,13 +244,13 @@ pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
         let other = scope.relation(oid)?;
         // A permanent table may reference only permanent tables.
         let clash = match (persistence, how) {
-            ('p', "references") => other.persistence != 'p',
-            ('u', "references") => false,
-            ('u', _) => other.persistence == 'p',
+            (RelPersistence::Permanent, "references") => other.persistence != RelPersistence::Permanent,
+            (RelPersistence::Unlogged, "references") => false,
+            (RelPersistence::Unlogged, _) => other.persistence == RelPersistence::Permanent,
             _ => false,
         };
         if clash && oid != table {
-            let status = if other.persistence == 'p' { "logged" } else { "unlogged" };
+            let status = if other.persistence == RelPersistence::Permanent { "logged" } else { "unlogged" };
             let message = format!(
                 "could not change table \"{}\" to {word} because it references {status} table \"{}\"",
                 relation.name, other.name

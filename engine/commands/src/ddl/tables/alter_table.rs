@@ -31,7 +31,7 @@ use crate::ddl::partitions::attach_partition::{attach_partition, detach_partitio
 use crate::ddl::partitions::concurrent_detach::{self, check_no_pending_detach, finalize_detach};
 use crate::ddl::partitions::partition_index::attach_named_index;
 use crate::vacuum::cluster::set_cluster_index;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{RelKind, RelPersistence, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{
@@ -48,7 +48,7 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     let mode = alter.commands.iter().map(required_lock_mode).max().unwrap_or(LockMode::AccessExclusive);
     let found = lock_relation_for_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?;
     let Some(relation) = found else { return Ok(()) };
-    if alter.object == ObjectType::Index && !matches!(relation.kind, 'i' | 'I') {
+    if alter.object == ObjectType::Index && !relation.kind.is_index() {
         let message = format!("\"{}\" is not an index", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
@@ -70,7 +70,7 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     }
     let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
     commands.sort_by_key(|command| pass_for_command(command));
-    let typed = if relation.kind == 'c' {
+    let typed = if relation.kind == RelKind::CompositeType {
         typed_table::lock_typed_tables(tx, &relation, alter.cascade)?
     } else {
         Vec::new()
@@ -127,14 +127,16 @@ fn execute_subcommand(
             drop_constraint(tx, oid, name, *if_exists, *behavior, only)
         }
         C::ValidateConstraint { name } => validate_constraint_in_tree(tx, oid, name, only),
-        C::AttachPartition { bound: Some(_), .. } if relation.kind == 'I' => Err(PgError::new(
-            code::INVALID_OBJECT_DEFINITION,
-            format!("\"{}\" is not a partitioned table", relation.name),
-        )),
+        C::AttachPartition { bound: Some(_), .. } if relation.kind == RelKind::PartitionedIndex => {
+            Err(PgError::new(
+                code::INVALID_OBJECT_DEFINITION,
+                format!("\"{}\" is not a partitioned table", relation.name),
+            ))
+        }
         C::AttachPartition { partition, bound: Some(bound) } => {
             attach_partition(tx, relation, partition, bound)
         }
-        C::AttachPartition { partition, bound: None } if relation.kind == 'I' => {
+        C::AttachPartition { partition, bound: None } if relation.kind == RelKind::PartitionedIndex => {
             attach_named_index(tx, relation, partition)
         }
         C::DetachPartition { concurrently: true, .. } => {
@@ -233,8 +235,8 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         C::SetWithoutCluster => set_cluster_index(tx, oid, None),
         C::RowSecurity { enable } => set_row_security(tx, oid, |row| row.relrowsecurity = *enable),
         C::ForceRowSecurity { force } => set_row_security(tx, oid, |row| row.relforcerowsecurity = *force),
-        C::SetLogged => set_persistence(tx, oid, 'p'),
-        C::SetUnlogged => set_persistence(tx, oid, 'u'),
+        C::SetLogged => set_persistence(tx, oid, RelPersistence::Permanent),
+        C::SetUnlogged => set_persistence(tx, oid, RelPersistence::Unlogged),
         other => {
             Err(PgError::unsupported(format!("ALTER TABLE ... {}", subcommand_name_and_relkinds(other).0)))
         }
@@ -260,7 +262,7 @@ fn set_not_null_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: boo
         return not_null::set_not_null(tx, table, name, only);
     }
     for_each_in_tree(tx, table, only, |oid| set_column_not_null(tx, oid, name))?;
-    if !only || load_relation(tx, table)?.kind != 'p' {
+    if !only || load_relation(tx, table)?.kind != RelKind::PartitionedTable {
         return Ok(());
     }
     for_each_in_tree(tx, table, false, |oid| {

@@ -18,6 +18,7 @@ use crate::ddl::partitions::partition::{
 use crate::ddl::partitions::partition_key::set_partition_key;
 use crate::ddl::relation_creation_target;
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
+use redoubt_catalog::{RelKind, RelPersistence};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ColumnDef, CreateTable, OnCommit, TableElement};
@@ -27,7 +28,12 @@ use redoubt_version::Behavior;
 
 /// Creates a table with its constraints and indexes.
 pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
-    create_table_of_kind(tx, create, if create.partition_by.is_some() { 'p' } else { 'r' }, |_| Ok(()))
+    create_table_of_kind(
+        tx,
+        create,
+        if create.partition_by.is_some() { RelKind::PartitionedTable } else { RelKind::Table },
+        |_| Ok(()),
+    )
 }
 
 /// Creates a table of the given `relkind`. `register` is called with the table's OID as soon as the table and its
@@ -35,7 +41,7 @@ pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
 pub(crate) fn create_table_of_kind(
     tx: Transaction<'_>,
     create: &CreateTable,
-    kind: char,
+    kind: RelKind,
     register: impl FnOnce(Oid) -> PgResult<()>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
@@ -112,7 +118,7 @@ fn collect_elements<'c>(
     scope: &StatementScope<'_>,
     create: &'c CreateTable,
     table_name: &str,
-    kind: char,
+    kind: RelKind,
     constraints: &mut CollectedConstraints,
     after: &mut PendingLikeObjects,
 ) -> PgResult<(Vec<NewColumn>, Vec<&'c ColumnDef>)> {
@@ -133,14 +139,14 @@ fn collect_elements<'c>(
     Ok((columns, column_options))
 }
 
-fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
+fn check_definition(create: &CreateTable, persistence: RelPersistence) -> PgResult<()> {
     if create.partition_by.is_some() {
-        if persistence == 'u' && Behavior::NoUnloggedPartitionedTables.is_enabled() {
+        if persistence == RelPersistence::Unlogged && Behavior::NoUnloggedPartitionedTables.is_enabled() {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "partitioned tables cannot be unlogged"));
         }
         super::storage_options::check_partitioned_table_options(&create.options)?;
     }
-    if create.on_commit != OnCommit::None && persistence != 't' {
+    if create.on_commit != OnCommit::None && !persistence.is_temporary() {
         let message = "ON COMMIT can only be used on temporary tables";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
@@ -175,14 +181,19 @@ fn add_defaults_and_constraints(
 }
 
 /// Applies a new table's storage settings: a foreign table's column options, the TOAST table and the tablespace.
-fn apply_storage_settings(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char) -> PgResult<()> {
+fn apply_storage_settings(
+    tx: Transaction<'_>,
+    table: Oid,
+    create: &CreateTable,
+    kind: RelKind,
+) -> PgResult<()> {
     for element in &create.elements {
         if let TableElement::Column(column) = element {
             super::foreign_table::set_options(tx, table, Some(&column.name), &column.options)?;
         }
     }
     super::toast::sync_toast_table(tx, table, &create.options, false)?;
-    if kind == 'f' {
+    if kind == RelKind::ForeignTable {
         Ok(())
     } else {
         crate::ddl::databases::tablespace::assign_table_tablespace(tx, table, create.tablespace.as_ref())

@@ -10,6 +10,7 @@ use crate::ddl::views::materialized_view::create_materialized_view;
 use redoubt_access::InsertBuffer;
 use redoubt_analyze::query::ColumnType;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
@@ -119,11 +120,12 @@ fn create_table_for_plan(
     let columns = new_columns(&into.columns, found)?;
     let scope = StatementScope::current(tx)?;
     let place = relation_creation_target(&scope, &into.name, into.persistence)?;
-    if into.on_commit != OnCommit::None && place.persistence != 't' {
+    if into.on_commit != OnCommit::None && !place.persistence.is_temporary() {
         let message = "ON COMMIT can only be used on temporary tables";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    let mut relation = NewRelation::new('r', place.namespace, &*place.name, tx.session_info.user_oid());
+    let mut relation =
+        NewRelation::new(RelKind::Table, place.namespace, &*place.name, tx.session_info.user_oid());
     relation.persistence = place.persistence;
     relation.columns = columns;
     relation.method =

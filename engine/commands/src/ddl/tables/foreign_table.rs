@@ -1,6 +1,7 @@
 //! The parts of CREATE and ALTER that are specific to foreign tables.
 
 use crate::ddl::foreign::{apply_server_option_changes, find_usable_server};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgForeignTable;
@@ -29,7 +30,7 @@ pub(crate) fn create_foreign_table(
             "LIKE is not supported for creating foreign tables",
         )),
     })?;
-    super::create_table::create_table_of_kind(tx, create, 'f', |table| {
+    super::create_table::create_table_of_kind(tx, create, RelKind::ForeignTable, |table| {
         let scope = StatementScope::current(tx)?;
         let (ddl, ftserver) =
             (Ddl::new(scope.store(), &scope.search_path), find_usable_server(&scope, server)?);
@@ -78,7 +79,7 @@ pub(crate) fn check_may_be_partition(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (table, name) = (scope.relation(table)?, &parent.name);
-    if table.kind != 'f' {
+    if table.kind != RelKind::ForeignTable {
         return Ok(());
     }
     let (message, detail) = match scope

@@ -4,8 +4,8 @@
 use super::merge_parents::{check_parent, duplicate_parent_error};
 use super::truncate::check_not_in_use;
 use crate::ddl::objects::lookup::lock_existing_relation;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::ObjectName;
@@ -95,7 +95,7 @@ pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectNam
     check_may_change_parents(child)?;
     let parent = lock_existing_relation(tx, name, LockMode::ShareUpdateExclusive)?;
     let scope = StatementScope::current(tx)?;
-    if parent.class.relispartition && parent.kind != 'p' {
+    if parent.class.relispartition && parent.kind != RelKind::PartitionedTable {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot inherit from a partition"));
     }
     check_parent(&scope, &parent, child.persistence)?;
@@ -238,7 +238,7 @@ fn check_may_change_parents(child: &Relation) -> PgResult<()> {
     let what = match () {
         () if child.class.reloftype != 0 => "typed table",
         () if child.class.relispartition => "a partition",
-        () if child.kind == 'p' => "partitioned table",
+        () if child.kind == RelKind::PartitionedTable => "partitioned table",
         () => return Ok(()),
     };
     Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot change inheritance of {what}")))

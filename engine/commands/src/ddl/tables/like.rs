@@ -13,15 +13,15 @@ use crate::ddl::constraints::not_null::NotNullSpec;
 use crate::ddl::indexes::create_index::create_index_in_transaction;
 use crate::ddl::objects::lookup::lock_existing_relation;
 use redoubt_analyze::expr_references;
-use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{
     ConstraintAttributes, CreateIndex, LikeClause, LikeOption, SequenceOption, SequenceOptionKind as Kind,
 };
-use redoubt_statement::object_names::{relkind_name, unsupported_relkind_detail};
+use redoubt_statement::object_names::relkind_name;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{parse_expression_for_copy, read_expression};
 use redoubt_statement::transaction::Transaction;
@@ -45,7 +45,7 @@ pub(crate) struct PendingLikeObjects {
 pub(crate) fn expand_like_clause(
     tx: Transaction<'_>,
     like: &LikeClause,
-    kind: char,
+    kind: RelKind,
     columns: &mut Vec<NewColumn>,
     constraints: &mut CollectedConstraints,
     after: &mut PendingLikeObjects,
@@ -55,7 +55,7 @@ pub(crate) fn expand_like_clause(
     let scope = StatementScope::current(tx)?;
     check_like_source(&scope, &source, like)?;
     let mut including = effective_options(like);
-    if kind == 'f' {
+    if kind == RelKind::ForeignTable {
         use LikeOption::{Compression, Identity, Indexes, Storage};
         including.retain(|option| !matches!(option, Compression | Identity | Indexes | Storage));
     }
@@ -116,10 +116,18 @@ pub(crate) fn expand_like_clause(
 }
 
 fn check_like_source(scope: &StatementScope<'_>, source: &Relation, like: &LikeClause) -> PgResult<()> {
-    if !matches!(source.kind, 'r' | 'v' | 'm' | 'c' | 'f' | 'p') {
+    if !matches!(
+        source.kind,
+        RelKind::Table
+            | RelKind::View
+            | RelKind::MatView
+            | RelKind::CompositeType
+            | RelKind::ForeignTable
+            | RelKind::PartitionedTable
+    ) {
         let message = format!("relation \"{}\" is invalid in LIKE clause", source.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-            .detail(unsupported_relkind_detail(source.kind))
+            .detail(source.kind.unsupported_detail())
             .at(Some(like.source.pos())));
     }
     let held = scope.catalog().privileges_on_relation(scope.session_info().user_oid(), source)?;

@@ -5,9 +5,9 @@ use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::constraints::check_constraint::CheckSpec;
 use crate::ddl::objects::lookup::{check_not_system, lock_existing_relation};
 use crate::ddl::roles::owner::check_object_owner;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{NewColumn, ObjectAddress};
 use redoubt_catalog::rows::PgAttribute;
+use redoubt_catalog::{RelKind, RelPersistence, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{ConstraintAttributes, ObjectName};
 use redoubt_statement::scope::StatementScope;
@@ -39,7 +39,7 @@ enum InheritedDefault {
 pub(crate) fn lock_parents(
     tx: Transaction<'_>,
     names: &[ObjectName],
-    persistence: char,
+    persistence: RelPersistence,
 ) -> PgResult<Vec<Arc<Relation>>> {
     let mut parents: Vec<Arc<Relation>> = Vec::with_capacity(names.len());
     for name in names {
@@ -57,21 +57,25 @@ pub(crate) fn lock_parents(
 }
 
 /// Checks that a table with the given `persistence` can inherit from `parent`.
-pub(crate) fn check_parent(scope: &StatementScope<'_>, parent: &Relation, persistence: char) -> PgResult<()> {
+pub(crate) fn check_parent(
+    scope: &StatementScope<'_>,
+    parent: &Relation,
+    persistence: RelPersistence,
+) -> PgResult<()> {
     let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
-    if parent.kind == 'p' {
+    if parent.kind == RelKind::PartitionedTable {
         return wrong(format!("cannot inherit from partitioned table \"{}\"", parent.name));
     }
     if parent.class.relispartition {
         return wrong(format!("cannot inherit from partition \"{}\"", parent.name));
     }
-    if !matches!(parent.kind, 'r' | 'f') {
+    if !matches!(parent.kind, RelKind::Table | RelKind::ForeignTable) {
         return wrong(format!("inherited relation \"{}\" is not a table or foreign table", parent.name));
     }
-    if parent.persistence == 't' && persistence != 't' {
+    if parent.persistence.is_temporary() && !persistence.is_temporary() {
         return wrong(format!("cannot inherit from temporary relation \"{}\"", parent.name));
     }
-    if parent.persistence == 't' && scope.session_temp_schema() != Some(parent.namespace) {
+    if parent.persistence.is_temporary() && scope.session_temp_schema() != Some(parent.namespace) {
         return wrong("cannot inherit from temporary relation of another session".to_owned());
     }
     check_object_owner(scope, ObjectAddress::relation(parent.oid), false)?;

@@ -6,7 +6,7 @@ use redoubt_analyze::{ParseExprKind, analyze_condition, policy_references};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::index_oids::POLICY_OID;
 use redoubt_catalog::rows::{PgClass, PgPolicy};
-use redoubt_catalog::{Relation, WriteStore};
+use redoubt_catalog::{RelKind, Relation, WriteStore};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreatePolicy, ObjectName, ObjectRef, Policy, RoleSpec};
@@ -105,7 +105,7 @@ fn lock_table<'a>(tx: Transaction<'a>, target: &ObjectRef) -> PgResult<(Statemen
     let scope = StatementScope::current(tx)?;
     check_owner(&scope, &table)?;
     check_not_system(&table)?;
-    if !matches!(table.kind, 'r' | 'p') {
+    if !matches!(table.kind, RelKind::Table | RelKind::PartitionedTable) {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", table.name)));
     }
     Ok((scope, table))

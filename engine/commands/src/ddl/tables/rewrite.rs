@@ -10,8 +10,8 @@ use redoubt_access::{
     Direction, HeapRewrite, HeapScan, InsertBuffer, RowVersionScan, TupleRef, deform, form_tuple,
 };
 use redoubt_analyze::query::Expr;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{RowEvaluator, SessionInterface};
 use redoubt_functions::{Datum, Oid, TupleDesc};
@@ -197,7 +197,7 @@ fn check_not_null_values(
 /// `23505` if a unique index would have duplicates.
 pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
-    if relation.kind == 'p' {
+    if relation.kind == RelKind::PartitionedTable {
         return Ok(());
     }
     for index in &relation.indexes {

@@ -2,9 +2,9 @@
 
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{Params, equal};
-use redoubt_catalog::Relation;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::PgProc;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
@@ -103,7 +103,7 @@ pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str
         quote_identifier(column)
     );
     // Constraints on a foreign table are assumed to hold.
-    if table.kind == 'f'
+    if table.kind == RelKind::ForeignTable
         || is_not_null_by_check_constraint(tx, table, column)?
         || query_with_latest_snapshot(tx, &text, 1)?.is_empty()
     {
@@ -183,7 +183,7 @@ pub(crate) fn check_rows_satisfy(
     constraint: &str,
     condition: &str,
 ) -> PgResult<()> {
-    if table.kind == 'f'
+    if table.kind == RelKind::ForeignTable
         || !any_row_fails(tx, &format!("ONLY {}", qualified_table_name(tx, table)?), condition)?
     {
         return Ok(());

@@ -4,7 +4,7 @@
 use crate::ddl::objects::lookup::lock_object;
 use redoubt_analyze::properties::types_cast_to_text;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
-use redoubt_catalog::{Index, Relation};
+use redoubt_catalog::{Index, RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_statement::scope::StatementScope;
@@ -54,7 +54,7 @@ pub(crate) fn check_no_default_in_stored_row_type(
 fn row_type_in_use_error(table: &Relation, other: &Relation, at: usize) -> PgError {
     let (what, used) = (
         redoubt_statement::object_names::relkind_name(table.kind),
-        if table.kind == 'c' { "it" } else { "its row type" },
+        if table.kind == RelKind::CompositeType { "it" } else { "its row type" },
     );
     let column = &other.attributes[at].attname;
     let message = format!(
@@ -181,7 +181,10 @@ fn type_dependents(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<TypeDe
             class::RELATION if object.sub_id > 0 => {
                 let other = scope.relation(object.object)?;
                 open.push(ObjectAddress::type_(other.class.reltype));
-                found.extend(matches!(other.kind, 'r' | 'm' | 'p').then_some((other, object.sub_id as i16)));
+                found.extend(
+                    matches!(other.kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable)
+                        .then_some((other, object.sub_id as i16)),
+                );
             }
             class::RELATION => relations.extend([object.object]),
             class::PROC => relations.extend(

@@ -11,7 +11,7 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgStatisticExt;
-use redoubt_catalog::{BTREE, join_expressions, split_expressions};
+use redoubt_catalog::{BTREE, RelKind, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{self as ast, CreateStatistics, Ident, ObjectName, ObjectRef, ObjectType};
@@ -30,10 +30,12 @@ const KIND_NAMES_AND_CODES: [(&str, char); 3] = [("ndistinct", 'd'), ("dependenc
 pub(crate) fn create_statistics(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult<Option<Oid>> {
     let table = lock_existing_relation(tx, &create.table, LockMode::ShareUpdateExclusive)?;
     let scope = StatementScope::current(tx)?;
-    if !matches!(table.kind, 'r' | 'm' | 'f' | 'p') {
+    if !matches!(
+        table.kind,
+        RelKind::Table | RelKind::MatView | RelKind::ForeignTable | RelKind::PartitionedTable
+    ) {
         let message = format!("cannot define statistics for relation \"{}\"", table.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
-            .detail(redoubt_statement::object_names::unsupported_relkind_detail(table.kind)));
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(table.kind.unsupported_detail()));
     }
     check_owner(&scope, &table)?;
     let name = match &create.name {

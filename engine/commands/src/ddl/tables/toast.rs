@@ -5,8 +5,8 @@ use super::alter_table::load_relation;
 use super::storage_options::toast_options;
 use crate::ddl::ReindexOptions;
 use crate::ddl::objects::lookup::check_may_maintain;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::{Oid, types};
@@ -43,7 +43,7 @@ pub(crate) fn sync_toast_table(
         }
         return ddl.change_relation(old.oid, |row| (row.relpersistence, row.relam, row.reloptions) = new);
     }
-    if !matches!(table.kind, 'r' | 'm') || !needs_toast_table(&table) {
+    if !matches!(table.kind, RelKind::Table | RelKind::MatView) || !needs_toast_table(&table) {
         return Ok(());
     }
     ddl.create_toast_table(&table, toast_options(None, options, reset))
@@ -94,7 +94,7 @@ pub(crate) fn reindex_toast(
     options: &ReindexOptions,
 ) -> PgResult<bool> {
     let named = StatementScope::current(tx)?.require_relation_by_name(name)?;
-    if !named.class.is_toast() || (named.kind == 'i') != (kind == ReindexKind::Index) {
+    if !named.class.is_toast() || (named.kind == RelKind::Index) != (kind == ReindexKind::Index) {
         return Ok(false);
     }
     let Some(owner) = lock_owning_table(tx, name, LockMode::AccessShare)? else { return Ok(true) };

@@ -9,7 +9,7 @@ use redoubt_analyze::{DeparseContext, deparse_with_row_params, expr_references, 
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, ObjectAddress, class};
 use redoubt_catalog::rows::{PgProc, PgTrigger};
-use redoubt_catalog::{Relation, TriggerEvent as Event};
+use redoubt_catalog::{RelKind, Relation, TriggerEvent as Event};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{
@@ -87,7 +87,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
     }
     row.oid = ddl.create_trigger(&row, &depends)?;
     drop(scope);
-    if table.kind == 'p' && create.for_each_row {
+    if table.kind == RelKind::PartitionedTable && create.for_each_row {
         propagate_trigger(tx, &table, &row)?;
     }
     for (commented_table, comment) in comments {
@@ -117,7 +117,7 @@ fn replaced_trigger_comments(
     if let Some(old) = trigger_address(table, &create.name.name) {
         comments.extend(find_comment(&StatementScope::current(tx)?, old)?.map(|text| (table.oid, text)));
     }
-    if table.kind == 'p' && create.for_each_row {
+    if table.kind == RelKind::PartitionedTable && create.for_each_row {
         for partition in lock_children_in_mode(tx, table.oid, LockMode::ShareRowExclusive)? {
             comments.extend(replaced_trigger_comments(tx, create, &partition)?);
         }
@@ -132,7 +132,7 @@ fn check_trigger_privilege(scope: &StatementScope<'_>, table: &Relation) -> PgRe
     if scope.session_info().is_superuser() || held.contains(Privileges::TRIGGER) {
         return Ok(());
     }
-    let word = if table.kind == 'v' { "view" } else { "table" };
+    let word = if table.kind == RelKind::View { "view" } else { "table" };
     let message = format!("permission denied for {word} {}", table.name);
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
@@ -332,29 +332,31 @@ fn check_table_allows_trigger(create: &CreateTrigger, table: &Relation) -> PgRes
     let collects_rows =
         create.for_each_row && create.transition_tables.iter().any(|transition| transition.has_table_keyword);
     match table.kind {
-        'r' | 'p' if create.timing == TriggerTiming::InsteadOf => {
+        RelKind::Table | RelKind::PartitionedTable if create.timing == TriggerTiming::InsteadOf => {
             wrong(format!("\"{name}\" is a table"), "Tables cannot have INSTEAD OF triggers.")
         }
-        'p' if collects_rows => {
+        RelKind::PartitionedTable if collects_rows => {
             let detail = "ROW triggers with transition tables are not supported on partitioned tables.";
             let message = format!("\"{name}\" is a partitioned table");
             Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail))
         }
-        'r' if collects_rows && !table.parents.is_empty() => {
+        RelKind::Table if collects_rows && !table.parents.is_empty() => {
             let kind = if table.class.relispartition { "partitions" } else { "inheritance children" };
             let message = format!("ROW triggers with transition tables are not supported on {kind}");
             Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
         }
-        'r' | 'p' => Ok(()),
-        'v' if create.timing != TriggerTiming::InsteadOf && create.for_each_row => {
+        RelKind::Table | RelKind::PartitionedTable => Ok(()),
+        RelKind::View if create.timing != TriggerTiming::InsteadOf && create.for_each_row => {
             wrong(format!("\"{name}\" is a view"), "Views cannot have row-level BEFORE or AFTER triggers.")
         }
-        'v' if truncates => wrong(format!("\"{name}\" is a view"), "Views cannot have TRUNCATE triggers."),
-        'v' if !create.transition_tables.is_empty() => {
+        RelKind::View if truncates => {
+            wrong(format!("\"{name}\" is a view"), "Views cannot have TRUNCATE triggers.")
+        }
+        RelKind::View if !create.transition_tables.is_empty() => {
             wrong(format!("\"{name}\" is a view"), "Triggers on views cannot have transition tables.")
         }
-        'v' => Ok(()),
-        'f' => {
+        RelKind::View => Ok(()),
+        RelKind::ForeignTable => {
             let detail = match () {
                 () if create.timing == TriggerTiming::InsteadOf => {
                     "Foreign tables cannot have INSTEAD OF triggers."
@@ -370,7 +372,7 @@ fn check_table_allows_trigger(create: &CreateTrigger, table: &Relation) -> PgRes
         }
         _ => {
             let message = format!("relation \"{name}\" cannot have triggers");
-            let detail = redoubt_statement::object_names::unsupported_relkind_detail(table.kind);
+            let detail = table.kind.unsupported_detail();
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail))
         }
     }
@@ -531,13 +533,13 @@ fn drop_replaced_trigger(tx: Transaction<'_>, create: &CreateTrigger, table: &Re
         super::inheritance::lock_inheritance_tree_in_mode(
             tx,
             table.oid,
-            table.kind != 'p',
+            table.kind != RelKind::PartitionedTable,
             LockMode::ShareRowExclusive,
         )?;
         let (scope, old) = (StatementScope::current(tx)?, ObjectAddress::new(class::TRIGGER, old.oid));
         Ddl::new(scope.store(), &scope.search_path).drop_without_locks(old)?;
     }
-    if create.or_replace && create.for_each_row && table.kind == 'p' {
+    if create.or_replace && create.for_each_row && table.kind == RelKind::PartitionedTable {
         super::inheritance::lock_children_in_mode(tx, table.oid, LockMode::ShareRowExclusive)?
             .iter()
             .try_for_each(|partition| drop_replaced_trigger(tx, create, partition))?;

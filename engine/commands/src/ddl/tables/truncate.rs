@@ -8,7 +8,7 @@ use crate::ddl::sequences::sequence::restart_sequence;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgTrigger;
-use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
+use redoubt_catalog::{RelKind, Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::TriggerFiring;
 use redoubt_functions::Oid;
@@ -37,7 +37,7 @@ pub fn truncate(
         }
         check_truncatable(tx, &table)?;
         let only = !relation.inherit;
-        if only && table.kind == 'p' {
+        if only && table.kind == RelKind::PartitionedTable {
             let message = "cannot truncate only a partitioned table";
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
                 .hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
@@ -52,7 +52,7 @@ pub fn truncate(
     fire_truncate_triggers(tx, &tables, TriggerTiming::Before)?;
     let cascades = matches!(behavior, DropBehavior::Cascade);
     crate::postgres_fdw::truncate(&StatementScope::current(tx)?, &tables, cascades, restart_identity)?;
-    for table in tables.iter().filter(|table| table.kind != 'f') {
+    for table in tables.iter().filter(|table| table.kind != RelKind::ForeignTable) {
         truncate_storage(tx, table.oid)?;
         tx.txn().record_serializable_write(table.table_id(), PredicateCheckTarget::Table)?;
         if restart_identity {
@@ -100,8 +100,8 @@ fn restart_owned_sequences(tx: Transaction<'_>, table: &Relation) -> PgResult<()
 
 fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     match table.kind {
-        'r' | 'p' => {}
-        'f' => scope.catalog().check_foreign_table_writable(table, "truncate")?,
+        RelKind::Table | RelKind::PartitionedTable => {}
+        RelKind::ForeignTable => scope.catalog().check_foreign_table_writable(table, "truncate")?,
         _ => {
             let message = format!("\"{}\" is not a table", table.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -120,7 +120,7 @@ fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<
 fn check_truncatable(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_may_truncate(&scope, table)?;
-    if table.persistence == 't' && scope.session_temp_schema() != Some(table.namespace) {
+    if table.persistence.is_temporary() && scope.session_temp_schema() != Some(table.namespace) {
         let message = "cannot truncate temporary tables of other sessions";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -142,7 +142,7 @@ fn add_descendants(
         for member in scope.catalog().all_inheritors(table.oid)? {
             let child = scope.relation(member.0)?;
             // Skip other sessions' temporary tables, which this session cannot access.
-            if child.persistence != 't' || scope.session_temp_schema() == Some(child.namespace) {
+            if !child.persistence.is_temporary() || scope.session_temp_schema() == Some(child.namespace) {
                 reached.push(member);
             }
         }
@@ -154,7 +154,7 @@ fn add_descendants(
             continue;
         }
         let child = scope.relation(oid)?;
-        if child.kind == 'f' {
+        if child.kind == RelKind::ForeignTable {
             check_truncatable(tx, &child)?;
         }
         check_not_in_use(tx, &child, "TRUNCATE")?;
@@ -188,7 +188,9 @@ fn check_no_outside_references(tx: Transaction<'_>, tables: &[Arc<Relation>]) ->
     let scope = StatementScope::current(tx)?;
     // A table without triggers has no enforced foreign key referencing it, and unenforced ones do not prevent
     // truncation.
-    for table in tables.iter().filter(|table| table.class.relhastriggers || table.kind == 'p') {
+    for table in
+        tables.iter().filter(|table| table.class.relhastriggers || table.kind == RelKind::PartitionedTable)
+    {
         for oid in referencing_tables(&scope, table)? {
             if tables.iter().any(|known| known.oid == oid) {
                 continue;
@@ -211,7 +213,9 @@ pub(crate) fn referencing_tables(scope: &StatementScope<'_>, table: &Relation) -
     let mut found = Vec::new();
     for row in Ddl::new(scope.store(), &scope.search_path).referencing_foreign_keys(table.oid)? {
         match scope.relation(row.conrelid)?.kind {
-            'p' => found.extend(scope.catalog().all_inheritors(row.conrelid)?.iter().map(|(oid, _)| *oid)),
+            RelKind::PartitionedTable => {
+                found.extend(scope.catalog().all_inheritors(row.conrelid)?.iter().map(|(oid, _)| *oid))
+            }
             _ => found.push(row.conrelid),
         }
     }

@@ -1,9 +1,9 @@
 //! Typed tables, whose columns are the attributes of a composite type and change only when the type does.
 
 use crate::ddl::columns::new_column::CollectedConstraints;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::NewColumn;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{AlterTableCommand, ColumnDef, TypeName};
@@ -19,8 +19,9 @@ pub(crate) fn lock_composite_type(tx: Transaction<'_>, name: &TypeName) -> PgRes
     let scope = StatementScope::current(tx)?;
     let found = with_analyze_context(&scope, |context| redoubt_analyze::resolve_type_name(name, context));
     let (catalog, oid) = (scope.catalog(), found.map_err(crate::ddl::strip_position_unless_enabled)?.0);
-    let Some(relation) =
-        catalog.relation_by_oid(catalog.require_type(oid)?.typrelid)?.filter(|found| found.kind == 'c')
+    let Some(relation) = catalog
+        .relation_by_oid(catalog.require_type(oid)?.typrelid)?
+        .filter(|found| found.kind == RelKind::CompositeType)
     else {
         let shown = catalog.format_type(oid, None, &scope.search_path)?;
         if catalog.require_type(oid)?.typrelid != 0 && Behavior::TypedTableRowTypeMessage.is_enabled() {

@@ -3,7 +3,7 @@
 use redoubt_analyze::stored;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::{PgAuthid, PgClass, PgPartitionedTable, PgRewrite};
-use redoubt_catalog::{HASH, index_oids};
+use redoubt_catalog::{HASH, RelKind, index_oids};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};
 use redoubt_plan::CatalogReader;
@@ -52,8 +52,8 @@ pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<V
     let (scope, mut found) = (StatementScope::current(tx)?, Vec::new());
     for class in scope.catalog().scan::<PgClass>()? {
         if !is_built_in(class.oid)
-            && class.relkind == 'i'
-            && class.relpersistence != 't'
+            && class.relkind == RelKind::Index
+            && !class.relpersistence.is_temporary()
             && let Some(index) = scope.catalog().index_by_oid(class.oid)?
             && index.row.indisready
             && migration.changes_index_keys(&scope, &index)?
@@ -89,7 +89,7 @@ fn make_catalogs_dumpable(tx: Transaction<'_>) -> PgResult<()> {
     }
     // These parameters had no effect.
     for table in catalog.scan::<PgClass>()? {
-        if table.relkind == 'p' && table.reloptions.is_some() {
+        if table.relkind == RelKind::PartitionedTable && table.reloptions.is_some() {
             ddl.update_by_oid::<PgClass>(index_oids::CLASS_OID, table.oid, |row| row.reloptions = None)?;
         }
     }

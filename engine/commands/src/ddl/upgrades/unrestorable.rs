@@ -8,9 +8,9 @@ mod triggers;
 
 use crate::ddl::tables::row_check::parse_internal_query;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, analyze_to_resolve_names, deparse_query};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_catalog::rows::PgClass;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{Datum, io, types};
 use redoubt_plan::metadata::PlannerSettings;
@@ -51,7 +51,17 @@ pub fn list(tx: Transaction<'_>) -> PgResult<Vec<Unrestorable>> {
         let mut listing = Listing { scope: &scope, found: Vec::new() };
         let mut relations = Vec::new();
         for class in scope.catalog().scan::<PgClass>()? {
-            if !is_built_in(class.oid) && class.relpersistence != 't' && "rpfvm".contains(class.relkind) {
+            if !is_built_in(class.oid)
+                && !class.relpersistence.is_temporary()
+                && matches!(
+                    class.relkind,
+                    RelKind::Table
+                        | RelKind::PartitionedTable
+                        | RelKind::ForeignTable
+                        | RelKind::View
+                        | RelKind::MatView
+                )
+            {
                 relations.push(scope.relation(class.oid)?);
             }
         }
@@ -127,7 +137,9 @@ impl Listing<'_> {
 
     /// Prints a view's query and analyzes that text, as a dump and its restore do.
     fn check_view(&mut self, view: &Relation) -> PgResult<()> {
-        let Some(stored) = view.view_definition().filter(|_| matches!(view.kind, 'v' | 'm')) else {
+        let Some(stored) =
+            view.view_definition().filter(|_| matches!(view.kind, RelKind::View | RelKind::MatView))
+        else {
             return Ok(());
         };
         let scope = self.scope;

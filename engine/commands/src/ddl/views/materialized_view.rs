@@ -14,8 +14,8 @@ use crate::ddl::tables::truncate::{check_not_in_use, truncate_storage};
 use redoubt_access::InsertBuffer;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{Params, analyze_statement, expr_references, query_references};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ChangeCounts, SessionInterface};
 use redoubt_functions::{Datum, Oid};
@@ -63,7 +63,8 @@ pub(crate) fn create_materialized_view(
         new_columns(&into.columns, shown.iter().map(|entry| (entry.name.clone(), entry.expr.ty())))?;
     let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
     let place = relation_creation_target(&scope, &into.name, into.persistence)?;
-    let mut relation = NewRelation::new('m', place.namespace, &*place.name, tx.session_info.user_oid());
+    let mut relation =
+        NewRelation::new(RelKind::MatView, place.namespace, &*place.name, tx.session_info.user_oid());
     relation.columns = columns;
     relation.method =
         crate::ddl::indexes::access_method::resolve_table_method(&scope, into.access_method.as_ref())?;
@@ -99,7 +100,7 @@ pub fn refresh_materialized_view(
         name,
         if concurrently { LockMode::Exclusive } else { LockMode::AccessExclusive },
     )?;
-    if view.kind != 'm' {
+    if view.kind != RelKind::MatView {
         let message = format!("\"{}\" is not a materialized view", view.name);
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }

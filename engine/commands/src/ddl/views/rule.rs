@@ -5,14 +5,13 @@ use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
 use crate::ddl::tables::row_check::{qualified_table_name, query_with_latest_snapshot};
 use redoubt_analyze::query::{CommandType, TargetEntry};
 use redoubt_analyze::{DeparseContext, Rule};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgRewrite;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateRule, ObjectRef, TriggerState};
-use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{canonical_output_env, view_query_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
@@ -112,11 +111,13 @@ fn update_rule_row(tx: Transaction<'_>, rule: Oid, edit: impl FnOnce(&mut PgRewr
 fn lock_table(tx: Transaction<'_>, name: &redoubt_sql::tree::ObjectName) -> PgResult<Arc<Relation>> {
     let table = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
     match table.kind {
-        'r' | 'p' | 'v' => check_owner(&StatementScope::current(tx)?, &table).map(|()| table),
-        'm' => Err(not_supported_error("rules on materialized views are not supported")),
+        RelKind::Table | RelKind::PartitionedTable | RelKind::View => {
+            check_owner(&StatementScope::current(tx)?, &table).map(|()| table)
+        }
+        RelKind::MatView => Err(not_supported_error("rules on materialized views are not supported")),
         kind => {
             let message = format!("relation \"{}\" cannot have rules", table.name);
-            Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(kind)))
+            Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(kind.unsupported_detail()))
         }
     }
 }
@@ -209,11 +210,9 @@ fn define_view(
     table: &Relation,
     rule: &Rule,
 ) -> PgResult<()> {
-    if table.kind != 'v' && redoubt_version::Behavior::SelectRulesOnlyOnViews.is_enabled() {
+    if table.kind != RelKind::View && redoubt_version::Behavior::SelectRulesOnlyOnViews.is_enabled() {
         let message = format!("relation \"{}\" cannot have ON SELECT rules", table.name);
-        return Err(
-            PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(table.kind))
-        );
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(table.kind.unsupported_detail()));
     }
     let query = match rule.actions.len() {
         0 => {
@@ -229,7 +228,7 @@ fn define_view(
         return Err(not_supported_error("event qualifications are not implemented for rules on SELECT"));
     }
     check_result_list(scope, &query.target_list, table, true)?;
-    if table.kind == 'v' && !create.or_replace {
+    if table.kind == RelKind::View && !create.or_replace {
         return Err(PgError::new(
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("\"{}\" is already a view", table.name),
@@ -244,7 +243,7 @@ fn define_view(
     let names: Vec<_> = table.desc.attrs.iter().map(|column| column.name.clone()).collect();
     let (text, ddl) =
         (view_query_to_stored(scope, query, &names)?, Ddl::new(scope.store(), &scope.search_path));
-    if table.kind != 'v' {
+    if table.kind != RelKind::View {
         check_convertible_to_view(scope, table)?;
         ddl.turn_into_view(table)?;
     }
@@ -253,8 +252,8 @@ fn define_view(
 
 fn check_convertible_to_view(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     crate::ddl::tables::truncate::check_not_in_use(scope.tx, table, "CREATE RULE")?;
-    if table.kind == 'p' || table.class.relispartition {
-        let what = if table.kind == 'p' { "partitioned table" } else { "partition" };
+    if table.kind == RelKind::PartitionedTable || table.class.relispartition {
+        let what = if table.kind == RelKind::PartitionedTable { "partitioned table" } else { "partition" };
         return Err(PgError::new(
             code::WRONG_OBJECT_TYPE,
             format!("cannot convert {what} \"{}\" to a view", table.name),

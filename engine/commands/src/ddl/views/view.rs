@@ -5,9 +5,9 @@ use crate::ddl::relation_creation_target;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::query::{Query, TargetEntry};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_to_resolve_names, query_references};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation;
 use redoubt_functions::{Oid, parse_bool, types};
@@ -80,7 +80,7 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
         }
         None => {
             let owner = tx.session_info.user_oid();
-            let mut relation = NewRelation::new('v', place.namespace, &*place.name, owner);
+            let mut relation = NewRelation::new(RelKind::View, place.namespace, &*place.name, owner);
             relation.columns = columns.clone();
             relation.persistence = place.persistence;
             relation.options = options;
@@ -117,7 +117,7 @@ pub(crate) fn references_temporary_relation(
 ) -> PgResult<bool> {
     for object in references.iter().filter(|object| object.class == class::RELATION) {
         let relation = scope.catalog().relation_by_oid(object.object)?;
-        if relation.is_some_and(|relation| relation.persistence == 't') {
+        if relation.is_some_and(|relation| relation.persistence.is_temporary()) {
             return Ok(true);
         }
     }
@@ -131,7 +131,7 @@ fn replace_view(
     columns: &[NewColumn],
     options: Option<Vec<Arc<str>>>,
 ) -> PgResult<()> {
-    if view.kind != 'v' {
+    if view.kind != RelKind::View {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a view", view.name)));
     }
     check_object_owner(scope, ObjectAddress::relation(view.oid), false)?;

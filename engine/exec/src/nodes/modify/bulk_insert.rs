@@ -17,6 +17,7 @@ use redoubt_access::{Heap, Tid, TupleRef, form_tuple};
 use redoubt_buffer::RelKey;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
+use redoubt_plan::RelKind;
 use redoubt_plan::metadata::{TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
@@ -82,7 +83,7 @@ impl BulkInsert {
     /// nothing that modifies or filters them.
     pub fn accepts_heap_tuples(&self) -> bool {
         let NodeKind::ModifyTable(node) = &self.plan.nodes[self.plan.root.index()].kind else { return false };
-        node.write_info.relation.kind == 'r'
+        node.write_info.relation.kind == RelKind::Table
             && node.copy_where_condition.is_none()
             && node.write_info.generated_columns.is_empty()
             && node.write_info.triggers.iter().all(|trigger| {
@@ -108,7 +109,9 @@ impl BulkInsert {
         let node = modify_table_plan(x, plan.root);
         let mut child = PlanState::new(plan, node.child);
         x.fire_before_statement(node)?;
-        if node.routing.is_some() || matches!(node.write_info.relation.kind, 'v' | 'f') {
+        if node.routing.is_some()
+            || matches!(node.write_info.relation.kind, RelKind::View | RelKind::ForeignTable)
+        {
             return insert_row_by_row(x, node, &mut child, source);
         }
         let mut target = TargetTable::open(x, node)?;
@@ -233,7 +236,7 @@ fn insert_row_by_row<'a>(
         }
         let counts = match &node.routing {
             Some(routing) => route_and_insert(x, node, routing, &mut leaves)?,
-            None if node.write_info.relation.kind == 'f' => {
+            None if node.write_info.relation.kind == RelKind::ForeignTable => {
                 super::foreign::change_foreign_row(x, node, node.operation)?
             }
             // COPY counts a row whatever the trigger returns.

@@ -8,6 +8,7 @@ use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::query::{CheckedRow, CommandType, MatchKind, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
+use redoubt_plan::RelKind;
 use redoubt_plan::explain::{NodeDetail, NodeStats};
 use redoubt_plan::modify::{MergeWhen, ModifyTable};
 
@@ -78,10 +79,12 @@ impl ModifyTableState {
         action: CommandType,
     ) -> PgResult<bool> {
         match (&node.routing, &node.target_tree) {
-            _ if node.write_info.relation.kind == 'v' => {
+            _ if node.write_info.relation.kind == RelKind::View => {
                 super::view::fire_instead_of_triggers(x, node, action)
             }
-            _ if node.write_info.relation.kind == 'f' => super::foreign::change_foreign_row(x, node, action),
+            _ if node.write_info.relation.kind == RelKind::ForeignTable => {
+                super::foreign::change_foreign_row(x, node, action)
+            }
             (Some(routing), _) if action == CommandType::Insert => self.route_and_insert(x, node, routing),
             (_, Some(tree)) if action != CommandType::Insert => {
                 self.modify_child_table_row(x, node, tree, action)

@@ -7,6 +7,7 @@ use crate::interpret::is_true;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
+use redoubt_plan::RelKind;
 use redoubt_plan::modify::{ModifyTable, PartitionRouter, RouterTarget, Routing};
 use redoubt_plan::partition::{HASH_SEED, combine_hashes};
 
@@ -60,7 +61,7 @@ pub(super) fn route_and_insert<'a>(
     leaves.resize_with(routing.leaves.len(), || None);
     let at = find_leaf_partition(x, &routing.router)?;
     let leaf = &routing.leaves[at];
-    if leaf.node.write_info.relation.kind == 'f' {
+    if leaf.node.write_info.relation.kind == RelKind::ForeignTable {
         copy_slots(x, &leaf.input_slots);
         return super::foreign::change_foreign_row(x, &leaf.node, CommandType::Insert)
             .inspect(|_| copy_slots(x, &leaf.returning_slot_copies));

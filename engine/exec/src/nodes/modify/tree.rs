@@ -5,6 +5,7 @@ use crate::exec::Exec;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
+use redoubt_plan::RelKind;
 use redoubt_plan::Slot;
 use redoubt_plan::modify::{InheritanceTargets, ModifyTable};
 
@@ -35,7 +36,7 @@ impl ModifyTableState {
         self.inheritance_tables.resize_with(tree.tables.len(), || None);
         let at = table_index_for_row(x, tree)?;
         let table = &tree.tables[at];
-        if table.modify_node.write_info.relation.kind == 'f' {
+        if table.modify_node.write_info.relation.kind == RelKind::ForeignTable {
             if self.foreign_tables_with_rows.insert(at) {
                 x.register_trigger_table(&table.modify_node);
             }

@@ -15,6 +15,7 @@ use crate::projection::{Projection, ProjectionKind};
 use crate::range::RangeKind;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 
 /// The output row that a node shown by EXPLAIN requests from one of its inputs.
@@ -225,7 +226,10 @@ impl<'a> ExplainLayout<'a> {
     fn appends_partitions(&self, node: NodeId) -> bool {
         let kind = &self.plan.nodes[node.index()].kind;
         match node_rt_index(kind) {
-            Some(item) => matches!(self.plan.ranges[item].kind, RangeKind::Relation { relkind: 'p', .. }),
+            Some(item) => matches!(
+                self.plan.ranges[item].kind,
+                RangeKind::Relation { relkind: RelKind::PartitionedTable, .. }
+            ),
             None => !self.inheritance_parents_in_subtree(node, true).is_empty(),
         }
     }

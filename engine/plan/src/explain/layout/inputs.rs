@@ -7,6 +7,7 @@ use crate::modify::{FromItemRowMark, MarkedRowIdentity, ModifyTable};
 use crate::node::{GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, children};
 use redoubt_analyze::query::{CommandType, Expr};
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_version::Behavior;
 
 const CTID: i16 = -1;
@@ -193,7 +194,7 @@ impl ExplainLayout<'_> {
             return row;
         }
         row.extend(self.multi_assignment_subplans(&row));
-        let is_table = modify.target_tree.is_none() && modify.write_info.relation.kind != 'v';
+        let is_table = modify.target_tree.is_none() && modify.write_info.relation.kind != RelKind::View;
         let others = modify.recheck.marks.iter().filter(|mark| mark.rt_index != modify.rt_index);
         let mut read = Vec::from_iter(projection.hidden_targets.iter().map(|(_, expr)| expr.clone()));
         read.extend(others.flat_map(|mark| self.row_mark_columns(mark)));

@@ -17,6 +17,7 @@ use redoubt_analyze::TruthTable;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::collation::nests_bpchar_or_oidvector_domain;
 use redoubt_functions::{Datum, interrupts};
@@ -53,7 +54,10 @@ impl LevelPlanner<'_, '_> {
             ConstraintExclusion::Partition => {
                 // Nothing enforces a foreign table's constraints.
                 let is_local = |range: usize| {
-                    !matches!(self.builder.ranges[range].kind, RangeKind::Relation { relkind: 'f', .. })
+                    !matches!(
+                        self.builder.ranges[range].kind,
+                        RangeKind::Relation { relkind: RelKind::ForeignTable, .. }
+                    )
                 };
                 self.requested_output.is_union_branch
                     && self.from_rels.only_member().is_some_and(is_local)

@@ -19,6 +19,7 @@ use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, CallForm, Expr, SubLinkKind};
 use redoubt_analyze::{TruthTable, visit};
+use redoubt_catalog::RelKind;
 use redoubt_catalog::ddl::FIRST_UNPINNED_OID;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation::collator_for_type;
@@ -60,7 +61,7 @@ impl Builder<'_> {
                 .matching_partitions(&tests)?
         {
             match &facts.partitions[facts.lookup.ordered_partitions()[place]] {
-                table if table.relkind == 'p' => {
+                table if table.relkind == RelKind::PartitionedTable => {
                     leaves.extend(self.prune_partitions(range, table.relid, clauses)?)
                 }
                 table => leaves.push(table.clone()),
@@ -77,7 +78,8 @@ impl Builder<'_> {
         joins: &[Rc<Clause>],
         scans: usize,
     ) -> PgResult<usize> {
-        let RangeKind::Relation { relid, relkind: 'p', .. } = self.ranges[item].kind else {
+        let RangeKind::Relation { relid, relkind: RelKind::PartitionedTable, .. } = self.ranges[item].kind
+        else {
             return Ok(scans);
         };
         let (facts, own) =
@@ -107,7 +109,10 @@ impl Builder<'_> {
         scans: &[Rc<Path>],
         joins: &[Rc<Clause>],
     ) -> PgResult<Option<Box<Pruning>>> {
-        let RangeKind::Relation { relid, relkind: 'p', .. } = self.ranges[item].kind else { return Ok(None) };
+        let RangeKind::Relation { relid, relkind: RelKind::PartitionedTable, .. } = self.ranges[item].kind
+        else {
+            return Ok(None);
+        };
         let own = level
             .inheritance_restrictions
             .iter()
@@ -115,7 +120,9 @@ impl Builder<'_> {
             .flat_map(|(_, own)| own);
         let clauses: Vec<Rc<Clause>> = own.chain(joins).cloned().collect();
         let table = |(place, scan): (usize, &Rc<Path>)| match self.ranges[scan.relids.only_member()?].kind {
-            RangeKind::Relation { relid, relkind: 'r' | 'f', .. } => Some((relid, place)),
+            RangeKind::Relation { relid, relkind: RelKind::Table | RelKind::ForeignTable, .. } => {
+                Some((relid, place))
+            }
             _ => None,
         };
         let Some(children) = scans.iter().enumerate().map(table).collect() else { return Ok(None) };
@@ -187,7 +194,7 @@ impl<'f, 'c> PruningTestFinder<'f, 'c> {
         let mut partitions = Vec::with_capacity(info.partitions.len());
         for table in info.lookup.ordered_partitions().iter().map(|at| &info.partitions[*at]) {
             partitions.push(match table.relkind {
-                'p' => self.pruning_tree(table.relid, children)?,
+                RelKind::PartitionedTable => self.pruning_tree(table.relid, children)?,
                 _ => PruneNode::Child(children.get(&table.relid).copied()),
             });
         }

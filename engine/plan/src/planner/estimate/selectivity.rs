@@ -11,6 +11,7 @@ use crate::planner::level::{BaseRelKind, LevelPlanner};
 use crate::planner::path::{self, Path, PathKind};
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, compare, types};
 use std::cmp::Ordering;
@@ -411,7 +412,7 @@ fn union_statistics(builder: &Builder<'_>, union: &Path, attno: i16) -> PgResult
     let target = usize::try_from(attno - 1).ok().and_then(|at| level.targets.get(at));
     let Some(Expr::Var(column)) = target.map(|target| strip_casts(&target.expr)) else { return Ok(None) };
     let stats = match (&builder.ranges[column.rt].kind, &input.kind) {
-        (RangeKind::Relation { relid, relkind: 'p', .. }, _) => {
+        (RangeKind::Relation { relid, relkind: RelKind::PartitionedTable, .. }, _) => {
             builder.ctx.catalog.inherited_stats(*relid, column.attno)?
         }
         (RangeKind::Relation { .. }, _) if column.attno > 0 => {

@@ -12,6 +12,7 @@ use crate::planner::path::{self, Path, PathKey, PathKind};
 use crate::planner::prep::pushdown::{PushdownResult, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::*;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use std::rc::Rc;
@@ -52,10 +53,15 @@ impl LevelPlanner<'_, '_> {
         Ok(match &mut entry.kind {
             RteKind::Relation { relkind, .. } => {
                 match *relkind {
-                    'r' | 'm' | 't' | 'S' | 'p' | 'f' => {}
+                    RelKind::Table
+                    | RelKind::MatView
+                    | RelKind::ToastTable
+                    | RelKind::Sequence
+                    | RelKind::PartitionedTable
+                    | RelKind::ForeignTable => {}
                     kind => {
                         return Err(PgError::internal(format!(
-                            "relation \"{}\" of kind {kind} cannot be scanned",
+                            "relation \"{}\" of kind {kind:?} cannot be scanned",
                             entry.alias
                         )));
                     }

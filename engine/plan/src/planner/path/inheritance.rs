@@ -17,6 +17,7 @@ use crate::planner::path::{self, Path, PathKey, PathKind, order_satisfies};
 use crate::planner::relset::RelSet;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::query::*;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TupleDesc;
 use std::rc::Rc;
@@ -36,7 +37,9 @@ impl LevelPlanner<'_, '_> {
         };
         let tables = match entry.only {
             true => None,
-            false if relkind == 'p' => Some(self.builder.prune_partitions(range, relid, clauses)?),
+            false if relkind == RelKind::PartitionedTable => {
+                Some(self.builder.prune_partitions(range, relid, clauses)?)
+            }
             false => self.builder.ctx.catalog.inheritance_tree(relid)?,
         };
         let members: Option<Vec<_>> =
@@ -48,7 +51,9 @@ impl LevelPlanner<'_, '_> {
                 Ok(BaseRelKind::InheritanceTree { members: members.collect::<PgResult<_>>()? })
             }
             // With ONLY, a partitioned table has no rows.
-            None if relkind == 'p' => Ok(BaseRelKind::InheritanceTree { members: Vec::new() }),
+            None if relkind == RelKind::PartitionedTable => {
+                Ok(BaseRelKind::InheritanceTree { members: Vec::new() })
+            }
             None => Ok(BaseRelKind::Table { relid, size: self.builder.ctx.catalog.relation_size(relid)? }),
         }
     }
@@ -294,7 +299,7 @@ impl LevelPlanner<'_, '_> {
     /// Whether the tables in `live` are partitions of a table that is range-partitioned by this key alone. `live` lists
     /// them in the order of their bounds.
     fn are_range_partitioned_by_key(&self, range: usize, live: &[usize], key: &PathKey) -> PgResult<bool> {
-        let (RangeKind::Relation { relid, relkind: 'p', desc }, 2..) =
+        let (RangeKind::Relation { relid, relkind: RelKind::PartitionedTable, desc }, 2..) =
             (&self.builder.ranges[range].kind, live.len())
         else {
             return Ok(false);

@@ -18,6 +18,7 @@ use crate::planner::path::{self, Path};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
 use redoubt_analyze::query::Expr;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
@@ -94,7 +95,9 @@ impl LevelPlanner<'_, '_> {
     /// Returns a FROM item's partition key, but only if equal keys are certain to be in the same partition. Equality is
     /// that of the key's operator families.
     fn partition_key(&self, rt_index: usize) -> PgResult<Option<FromItemPartitionKey>> {
-        let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[rt_index].kind else {
+        let RangeKind::Relation { relid, relkind: RelKind::PartitionedTable, desc } =
+            &self.builder.ranges[rt_index].kind
+        else {
             return Ok(None);
         };
         let ctx = self.builder.ctx;
@@ -162,7 +165,7 @@ fn for_each_leaf_partition(
     table: &MemberTable,
     visit: &mut dyn FnMut(Oid),
 ) -> PgResult<()> {
-    if table.relkind != 'p' {
+    if table.relkind != RelKind::PartitionedTable {
         visit(table.relid);
         return Ok(());
     }

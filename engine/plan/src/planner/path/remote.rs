@@ -25,6 +25,7 @@ use estimate::RemoteEstimate;
 use redoubt_analyze::properties::node_can_fail;
 use redoubt_analyze::query::{CommandType, Expr, Perms};
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use sql::ParameterizedSql;
@@ -107,7 +108,9 @@ impl LevelPlanner<'_, '_> {
         range: usize,
         clauses: &[Rc<Clause>],
     ) -> PgResult<Option<Vec<Rc<Path>>>> {
-        let RangeKind::Relation { relid, relkind: 'f', .. } = self.builder.ranges[range].kind else {
+        let RangeKind::Relation { relid, relkind: RelKind::ForeignTable, .. } =
+            self.builder.ranges[range].kind
+        else {
             return Ok(None);
         };
         let Some(table) = self.builder.ctx.catalog.remote_table(relid)? else { return Ok(None) };
@@ -235,7 +238,7 @@ impl Builder<'_> {
             {
                 continue;
             }
-            if table.relkind != 'r' || self.ctx.catalog.inheritance_tree(table.relid)?.is_some() {
+            if table.relkind != RelKind::Table || self.ctx.catalog.inheritance_tree(table.relid)?.is_some() {
                 return Ok(true);
             }
         }

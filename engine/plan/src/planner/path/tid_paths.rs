@@ -11,6 +11,7 @@ use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
 use crate::scan::TidTest;
 use redoubt_analyze::query::{CallForm, Expr};
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use std::rc::Rc;
@@ -37,7 +38,11 @@ impl LevelPlanner<'_, '_> {
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
         let reads_ctid = self.builder.referenced_columns.get(&range).is_some_and(|used| used.contains(&CTID));
-        if !reads_ctid || matches!(self.builder.ranges[range].kind, RangeKind::Relation { relkind: 'f', .. })
+        if !reads_ctid
+            || matches!(
+                self.builder.ranges[range].kind,
+                RangeKind::Relation { relkind: RelKind::ForeignTable, .. }
+            )
         {
             return Ok(());
         }

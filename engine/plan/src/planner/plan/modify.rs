@@ -17,6 +17,7 @@ use crate::slot::{RowSlots, Slot, SlotSet};
 use crate::subplan::CtePlan;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use std::sync::Arc;
@@ -144,7 +145,7 @@ impl Builder<'_> {
         }
         // A view's rows come from its query.
         let scanned = match level.targets.last().map(|row| &row.expr) {
-            Some(Expr::Var(row)) if target.write_info.relation.kind == 'v' => row.rt,
+            Some(Expr::Var(row)) if target.write_info.relation.kind == RelKind::View => row.rt,
             _ => target.range,
         };
         let updates = steps.iter().filter(|step| step.command == MergeCommand::Update);
@@ -199,7 +200,12 @@ impl Builder<'_> {
         };
         match relkind {
             // The analyzer allows only REFRESH to modify a materialized view.
-            'r' | 't' | 'p' | 'v' | 'f' | 'm' => {}
+            RelKind::Table
+            | RelKind::ToastTable
+            | RelKind::PartitionedTable
+            | RelKind::View
+            | RelKind::ForeignTable
+            | RelKind::MatView => {}
             _ => {
                 let name = &self.ranges[range].alias;
                 return Err(PgError::new(
@@ -253,8 +259,10 @@ impl Builder<'_> {
             outputs.sort_by_key(|(expr, _)| properties::is_volatile(expr) || !properties::is_immutable(expr));
             return self.add_output_projection(child, outputs);
         }
-        let view_row =
-            level.targets.iter().rfind(|entry| entry.junk && target.write_info.relation.kind == 'v');
+        let view_row = level
+            .targets
+            .iter()
+            .rfind(|entry| entry.junk && target.write_info.relation.kind == RelKind::View);
         node.ctid =
             Some(if view_row.is_some() { self.new_slot() } else { self.column_slot(target.range, -1) });
         // DELETE returns the row as it was.

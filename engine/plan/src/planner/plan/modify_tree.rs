@@ -8,6 +8,7 @@ use crate::modify::{ChildTables, InheritanceTarget, InheritanceTargets, ModifyTa
 use crate::range::RangeKind;
 use crate::slot::RowSlots;
 use redoubt_analyze::query::{CommandType, MergeCommand};
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 
@@ -50,7 +51,7 @@ impl Builder<'_> {
 
     /// Whether a range-table entry is a partitioned table.
     pub(crate) fn is_partitioned(&self, range: usize) -> bool {
-        matches!(self.ranges[range].kind, RangeKind::Relation { relkind: 'p', .. })
+        matches!(self.ranges[range].kind, RangeKind::Relation { relkind: RelKind::PartitionedTable, .. })
     }
 
     /// Whether a statement needs tuple routing: it inserts rows, assigns to a partition key column at any level, or
@@ -97,7 +98,9 @@ impl Builder<'_> {
                     || node.assigned_columns.iter().any(|(assigned, _)| Some(*assigned) == attno);
             });
         }
-        for partition in facts.partitions.iter().filter(|partition| partition.relkind == 'p') {
+        for partition in
+            facts.partitions.iter().filter(|partition| partition.relkind == RelKind::PartitionedTable)
+        {
             found = found || self.assigns_partition_key(partition.relid, node, target)?;
         }
         Ok(found)

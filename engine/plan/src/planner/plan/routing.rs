@@ -14,6 +14,7 @@ use crate::slot::{RowSlots, Slot};
 use redoubt_analyze::properties;
 use redoubt_analyze::query::TargetEntry;
 use redoubt_analyze::query::{CommandType, Expr, OnConflict, Var};
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, TupleDesc, types};
 
@@ -70,7 +71,7 @@ impl Builder<'_> {
         let mut targets = Vec::with_capacity(partitions.len());
         for partition in partitions {
             targets.push(match partition.relkind {
-                'p' => RouterTarget::Subpartitioned(Box::new(self.build_router(
+                RelKind::PartitionedTable => RouterTarget::Subpartitioned(Box::new(self.build_router(
                     root,
                     target,
                     partition.relid,

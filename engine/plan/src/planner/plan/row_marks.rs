@@ -12,6 +12,7 @@ use crate::program::{Program, Step};
 use crate::range::RangeKind;
 use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::Expr;
+use redoubt_catalog::RelKind;
 use redoubt_functions::{Datum, Oid};
 use std::collections::BTreeMap;
 
@@ -140,7 +141,7 @@ impl Builder<'_> {
         scans: &[ScanAndRtIndex],
         may_search_other_rows: bool,
     ) -> FromItemRowMark {
-        let has_heap = |(_, range): &ScanAndRtIndex| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
+        let has_heap = |(_, range): &ScanAndRtIndex| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != RelKind::ForeignTable);
         if scans.iter().all(has_heap) {
             let tableoid_slot = match scans {
                 [(_, only)] => self.constant_slot(Datum::Oid(self.scanned_table(*only))),

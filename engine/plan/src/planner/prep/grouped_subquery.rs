@@ -25,6 +25,7 @@ use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_version::is_built_in;
@@ -286,7 +287,9 @@ impl Builder<'_> {
     /// targets.
     fn are_targets_unique(&self, query: &Query) -> PgResult<bool> {
         let &[FromItem::Rte(range)] = &query.jointree.items[..] else { return Ok(false) };
-        let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.ranges[range].kind else {
+        let RangeKind::Relation { relid, relkind: RelKind::Table | RelKind::MatView, .. } =
+            self.ranges[range].kind
+        else {
             return Ok(false);
         };
         let (catalog, mut keys) = (self.ctx.catalog, Vec::new());
@@ -358,7 +361,11 @@ impl Builder<'_> {
 /// Whether a query only filters, joins and perhaps aggregates tables.
 fn reads_only_tables(query: &Query) -> bool {
     let is_table = |entry: &RangeTblEntry| {
-        let is_own = matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'p' | 'm', .. } | RteKind::Join);
+        let is_own = matches!(
+            entry.kind,
+            RteKind::Relation { relkind: RelKind::Table | RelKind::PartitionedTable | RelKind::MatView, .. }
+                | RteKind::Join
+        );
         is_own && entry.sample.is_none()
     };
     super::pullup::is_plain_select(&Query { has_aggs: false, ..query.clone() })

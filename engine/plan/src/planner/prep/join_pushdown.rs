@@ -16,6 +16,7 @@ use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
 use redoubt_analyze::{properties, visit};
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
@@ -195,7 +196,7 @@ impl Builder<'_> {
             PgResult::Ok(false)
         };
         let Some(tree) = self.ctx.catalog.inheritance_tree(*relid)? else { return has_index(*relid, &expr) };
-        for table in tree.iter().filter(|table| table.relkind != 'p') {
+        for table in tree.iter().filter(|table| table.relkind != RelKind::PartitionedTable) {
             let mut own = expr.clone();
             inspect::replace_vars(&mut own, &mut |var| {
                 let column = desc.attrs.get(usize::try_from(var.attno - 1).ok()?)?;

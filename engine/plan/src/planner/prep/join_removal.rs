@@ -22,6 +22,7 @@ use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 
@@ -126,7 +127,9 @@ fn is_unique_key_fixed(
     if let RteKind::Subquery(subquery) = &query.rtable[builder.local_range_indexes[range]].kind {
         return are_group_keys_single_valued(builder, range, subquery, open, conditions);
     }
-    let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = builder.ranges[range].kind else {
+    let RangeKind::Relation { relid, relkind: RelKind::Table | RelKind::MatView, .. } =
+        builder.ranges[range].kind
+    else {
         return Ok(false);
     };
     let catalog = builder.ctx.catalog;

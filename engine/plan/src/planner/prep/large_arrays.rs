@@ -11,6 +11,7 @@ use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 
 /// The minimum estimated row count for which `= ANY (ARRAY(SELECT ...))` is converted. Users write the array
@@ -61,8 +62,12 @@ fn as_any_subquery(call: &Call) -> Option<SubLink> {
     let [left, Expr::SubLink(array)] = &call.args[..] else { return None };
     let query = &array.query;
     let column = query.target_list.iter().find(|entry| !entry.junk)?.expr.ty();
-    let is_table =
-        |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'm' | 'p', .. });
+    let is_table = |entry: &RangeTblEntry| {
+        matches!(
+            entry.kind,
+            RteKind::Relation { relkind: RelKind::Table | RelKind::MatView | RelKind::PartitionedTable, .. }
+        )
+    };
     // ARRAY() over a column of arrays is excluded, because ANY then compares with the inner elements.
     let is_simple = array.kind == SubLinkKind::Array
         && column.type_oid != array.ty.type_oid

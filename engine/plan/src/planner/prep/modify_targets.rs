@@ -5,6 +5,7 @@ use crate::metadata::column_type;
 use crate::planner::plan::modify::ModifyTarget;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
@@ -42,7 +43,7 @@ impl Builder<'_> {
                     origin: (0, 0),
                 });
             }
-        } else if target.write_info.relation.kind != 'v' {
+        } else if target.write_info.relation.kind != RelKind::View {
             let is_source = |item: &FromItem| contains_range(item, target.range);
             if !query.jointree.items.iter().any(is_source) {
                 query.jointree.items.insert(0, FromItem::Rte(target.range));

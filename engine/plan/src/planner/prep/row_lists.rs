@@ -18,6 +18,7 @@ use crate::planner::plan::sublink::operator_symbol;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 use redoubt_version::Behavior;
 use std::sync::Arc;
@@ -139,7 +140,7 @@ fn or_arms_to_values_sublink(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<
     // Only plain tables qualify. Constants can prune partitions and be sent to foreign servers, but a join cannot.
     let is_of_table = |expr: &Expr| {
         matches!(strip_relabel(expr), Expr::Var(var)
-            if var.levels_up == 0 && matches!(rtable[var.rt].kind, RteKind::Relation { relkind: 'r' | 'm', .. }))
+            if var.levels_up == 0 && matches!(rtable[var.rt].kind, RteKind::Relation { relkind: RelKind::Table | RelKind::MatView, .. }))
     };
     let equality = |test| {
         as_binary_operator(test)

@@ -11,7 +11,7 @@ use redoubt_analyze::{expr_references, visit};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgPartitionedTable;
-use redoubt_catalog::{Index, Relation, index_oids, split_expressions};
+use redoubt_catalog::{Index, RelKind, Relation, index_oids, split_expressions};
 use redoubt_error::{PgResult, propagate_transient_error};
 
 use redoubt_functions::{Datum, Oid, quote_literal, types};
@@ -283,7 +283,7 @@ impl Listing<'_> {
     }
 
     pub(super) fn check_partition_key(&mut self, table: &Relation) -> PgResult<()> {
-        if table.kind != 'p' {
+        if table.kind != RelKind::PartitionedTable {
             return Ok(());
         }
         let rows: Vec<PgPartitionedTable> =

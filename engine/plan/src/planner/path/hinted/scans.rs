@@ -9,6 +9,7 @@ use crate::planner::level::{BaseRel, BaseRelKind, LevelPlanner};
 use crate::planner::path::Path;
 use crate::planner::path::order::DISABLE_COST;
 use crate::range::RangeKind;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::Oid;
 use redoubt_functions::extension::regex_is_match;
@@ -87,7 +88,7 @@ impl LevelPlanner<'_, '_> {
 
     fn resolve_scan_hints(&mut self, range: usize) -> PgResult<()> {
         let (entry, base) = (&self.builder.ranges[range], &self.base_rels[&range]);
-        let is_local = !matches!(entry.kind, RangeKind::Relation { relkind: 'f', .. });
+        let is_local = !matches!(entry.kind, RangeKind::Relation { relkind: RelKind::ForeignTable, .. });
         if !is_local || !matches!(base.kind, BaseRelKind::Table { .. }) {
             return Ok(());
         }

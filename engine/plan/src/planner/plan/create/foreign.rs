@@ -10,6 +10,7 @@ use crate::planner::path::remote::sql::ParameterizedSql;
 use crate::range::RangeKind;
 use redoubt_analyze::query::{Expr, LockStrength, LockWait};
 use redoubt_analyze::visit;
+use redoubt_catalog::RelKind;
 use redoubt_error::PgResult;
 
 impl Builder<'_> {
@@ -77,7 +78,7 @@ impl Builder<'_> {
         for node in &mut self.nodes {
             let NodeKind::ModifyTable(modify) = &mut node.kind else { continue };
             let changes_foreign_table =
-                modify.with_member_tables().any(|it| it.write_info.relation.kind == 'f');
+                modify.with_member_tables().any(|it| it.write_info.relation.kind == RelKind::ForeignTable);
             modify.reads_whole_input_first = changes_foreign_table;
         }
     }

@@ -13,6 +13,7 @@ use crate::scan::*;
 use crate::slot::Slot;
 use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::*;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Attribute, Datum, TupleDesc, types};
 use redoubt_version::is_built_in;
@@ -26,7 +27,7 @@ impl Builder<'_> {
             PathKind::SeqScan { rt_index, clauses } => {
                 let filter = self.compile_clause_filter(clauses)?;
                 let kind = match self.ranges[*rt_index].kind {
-                    RangeKind::Relation { relkind: 'f', .. } => {
+                    RangeKind::Relation { relkind: RelKind::ForeignTable, .. } => {
                         NodeKind::ForeignScan(self.new_foreign_scan(ForeignSource::Table(*rt_index))?)
                     }
                     _ => NodeKind::SeqScan(SeqScan {

@@ -13,6 +13,7 @@ use crate::modify::RowRecheckPlan;
 use crate::node::{NodeId, NodeKind, Plan};
 use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::Expr;
+use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
@@ -100,7 +101,7 @@ impl Verifier<'_> {
             }
             NodeKind::LockRows(locking) => self.check_row_marks(locking.child, &locking.recheck)?,
             NodeKind::ModifyTable(change)
-                if change.ctid.is_some() && change.write_info.relation.kind != 'v' =>
+                if change.ctid.is_some() && change.write_info.relation.kind != RelKind::View =>
             {
                 self.check_row_marks(change.child, &change.recheck)?;
             }
