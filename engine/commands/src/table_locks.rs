@@ -32,7 +32,7 @@ pub fn lock_named_tables(
     mode: ast::LockMode,
     nowait: bool,
 ) -> PgResult<()> {
-    if tx.block.state() == BlockState::Idle && tx.state.call_depth.get() == 0 {
+    if tx.block.state() == BlockState::Idle && tx.state.modes.call_depth.get() == 0 {
         let message = "LOCK TABLE can only be used in transaction blocks";
         return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
     }

@@ -270,12 +270,11 @@ pub(crate) fn run_do_block(caller: Caller<'_>, text: &str, atomic: bool) -> PgRe
     };
     let function = Arc::new(compile(&scope, &source)?);
     drop(scope);
-    let depth = &caller.tx.state.call_depth;
-    depth.set(depth.get() + 1);
+    let call = caller.tx.state.modes.call_depth.descend();
     let machine = Machine::new(caller, &function, None, atomic);
     // From here on, error positions refer to internal statements rather than to text that the client sent.
     let result = run_body(machine, |_, _| Ok(()));
-    depth.set(depth.get() - 1);
+    drop(call);
     result
 }
 

@@ -48,7 +48,7 @@ pub fn called_function(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgR
 
 /// Runs a function's body or a DO block, enforcing `max_stack_depth` and growing the stack if necessary.
 pub fn with_stack_check<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-    let depth = &tx.state.call_depth;
+    let depth = &tx.state.modes.call_depth;
     let limit_kb = tx.settings.int(Parameter::MaxStackDepth);
     if i64::from(depth.get()) * STACK_KB_PER_CALL >= limit_kb {
         return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(format!(
@@ -56,13 +56,13 @@ pub fn with_stack_check<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T
              platform's stack depth limit is adequate.",
         )));
     }
-    depth.set(depth.get() + 1);
+    let call = depth.descend();
     let result = match stacker::remaining_stack() {
         Some(MIN_FREE_STACK_BYTES..) => run(),
         _ if memory::can_map_call_stack(STACK_GROWTH_BYTES) => stacker::grow(STACK_GROWTH_BYTES, run),
         _ => Err(memory::out_of_memory()),
     };
-    depth.set(depth.get() - 1);
+    drop(call);
     result.inspect_err(|_| tx.abort_abandoned_queries())
 }
 

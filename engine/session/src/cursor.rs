@@ -95,7 +95,7 @@ impl Session {
         self.tx().ensure_transaction()?;
         let planned = self.plan_cursor(declare, &bound.to_analyzer_params())?;
         if !declare.hold
-            && self.state.call_depth.get() == 0
+            && self.state.modes.call_depth.get() == 0
             && !matches!(self.transaction_block.state(), BlockState::InProgress | BlockState::Implicit)
         {
             let message = "DECLARE CURSOR can only be used in transaction blocks";

@@ -200,7 +200,7 @@ impl Session {
             return Err(PgError::new(code::DUPLICATE_PSTATEMENT, message));
         }
         // For a PREPARE inside a routine, `text` may differ from the text that was parsed.
-        let is_in_text = self.state.call_depth.get() == 0;
+        let is_in_text = self.state.modes.call_depth.get() == 0;
         let mut prepared = PreparedStatement {
             declared_types: types.to_vec(),
             prepared_at_us: self.info.statement_timestamp_us,
@@ -275,7 +275,7 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<Arc<[OutputColumn]>> {
         // The portal's formats do not apply to the statements of a routine that it calls.
-        match self.portal_formats.as_ref().filter(|_| self.state.call_depth.get() == 0) {
+        match self.portal_formats.as_ref().filter(|_| self.state.modes.call_depth.get() == 0) {
             Some(formats) => with_formats(columns, formats),
             None => {
                 client.row_description(columns);

@@ -17,9 +17,9 @@ use redoubt_statement::block::{BlockState, TransactionBlock};
 use redoubt_statement::client::Client;
 use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::session_info::{EncryptionInfo, SessionAndCurrentUser, SessionInfo};
+use redoubt_statement::session_state::SessionState;
 use redoubt_statement::settings::{Parameter, SessionSettings, Settings};
 use redoubt_statement::text_map::BoundedTextMap;
-use redoubt_statement::transaction::StatementState;
 use redoubt_txn::{Backend, Interrupt, Txn};
 use rustc_hash::FxHashMap;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -64,7 +64,7 @@ pub struct Session {
     /// The parameters of the startup packet.
     pub(crate) startup_parameters: Vec<(String, String)>,
     pub(crate) info: SessionInfo,
-    pub(crate) state: StatementState,
+    pub(crate) state: SessionState,
     pub(crate) notify_actions: RefCell<crate::notify::NotifyActions>,
     pub(crate) registration: SessionRegistration,
     pub(crate) catalog: SessionCatalog,
@@ -175,7 +175,7 @@ impl Session {
         let session = Session {
             instance: instance.clone(),
             startup_parameters: start.parameters,
-            state: StatementState::new(&settings, registration.process_id),
+            state: SessionState::new(&settings, registration.process_id),
             notify_actions: RefCell::default(),
             foreign_connections: Default::default(),
             log_context: crate::log::LogContext::new(&backend, activity, user.clone(), database_name.clone()),

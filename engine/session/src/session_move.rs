@@ -189,7 +189,7 @@ impl Session {
             channels: channels.iter().map(Arc::to_string).collect(),
             sequences,
             last_sequence,
-            has_loaded_auto_explain: self.state.has_loaded_auto_explain.get(),
+            has_loaded_auto_explain: self.state.libraries.has_loaded_auto_explain.get(),
             name: self.display_name(),
             advisory_locks: Vec::new(),
             details: Some(MovedSessionDetails {
@@ -322,7 +322,7 @@ impl Session {
             session.sequences.get_mut().cached_state_mut(sequence, RelNode(node)).current_value = Some(value);
         }
         session.sequences.get_mut().last_used_sequence = last_sequence;
-        session.state.has_loaded_auto_explain.set(has_loaded_auto_explain);
+        session.state.libraries.has_loaded_auto_explain.set(has_loaded_auto_explain);
         if let Some(details) = details {
             session.restore_moved_details(details);
         }

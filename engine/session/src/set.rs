@@ -54,7 +54,7 @@ impl Session {
     pub(crate) fn may_set_privileged_parameter(&self, name: &str) -> PgResult<bool> {
         // Until a library is loaded its settings have no effect, and any user may set them.
         let is_unloaded = name.starts_with("auto_explain.")
-            && !self.state.has_loaded_auto_explain.get()
+            && !self.state.libraries.has_loaded_auto_explain.get()
             && !self.settings.borrow().preloads_library("auto_explain");
         Ok(is_unloaded || self.tx().is_superuser_for_parameter(name)?)
     }

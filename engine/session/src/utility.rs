@@ -471,7 +471,7 @@ impl Session {
             }
             SetAction::ResetAll => self.reset_all_settings(),
             SetAction::Transaction(modes) => {
-                if !self.transaction_block.is_client_transaction() && self.state.call_depth.get() == 0 {
+                if !self.transaction_block.is_client_transaction() && self.state.modes.call_depth.get() == 0 {
                     let message = "SET TRANSACTION can only be used in transaction blocks";
                     let warning =
                         PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
@@ -501,7 +501,10 @@ impl Session {
     }
 
     pub(crate) fn change_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
-        if local && self.transaction_block.state() == BlockState::Idle && self.state.call_depth.get() == 0 {
+        if local
+            && self.transaction_block.state() == BlockState::Idle
+            && self.state.modes.call_depth.get() == 0
+        {
             let message = "SET LOCAL can only be used in transaction blocks";
             let warning = PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
             self.emit_notice(warning);

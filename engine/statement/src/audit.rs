@@ -125,7 +125,7 @@ impl<'s> Transaction<'s> {
     /// Whether `pgaudit` is preloaded.
     #[inline]
     pub fn is_audited(self) -> bool {
-        self.state.audit.is_some()
+        self.state.libraries.audit.is_some()
     }
 
     /// Starts auditing a plan that is about to run. If `text` is `None`, the plan is part of the running statement.
@@ -177,7 +177,7 @@ impl<'s> Transaction<'s> {
 
     /// Logs an object that the running utility statement created, altered or dropped.
     pub fn audit_object(self, command: &str, object_type: &str, object_name: &str) {
-        let Some(state) = &self.state.audit else { return };
+        let Some(state) = &self.state.libraries.audit else { return };
         let running = state.borrow_mut().stack.last_mut().and_then(|frame| {
             let class = frame.class?;
             frame.pending_entries.clear();
@@ -280,7 +280,7 @@ impl<'s> Transaction<'s> {
     }
 
     fn audit_state(self) -> RefMut<'s, AuditState> {
-        self.state.audit.as_ref().expect("the entry points have checked").borrow_mut()
+        self.state.libraries.audit.as_ref().expect("the entry points have checked").borrow_mut()
     }
 
     fn logs_class(self, class: AuditClass) -> bool {

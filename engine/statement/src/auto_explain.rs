@@ -25,8 +25,9 @@ impl Transaction<'_> {
         let settings = self.settings.borrow();
         // Do not use the session's random generator, whose sequence after `setseed` must not be disturbed.
         let chance = f64::from(RandomState::new().hash_one(0) as u32) / (f64::from(u32::MAX) + 1.0);
-        if (self.state.has_loaded_auto_explain.get() || settings.preloads_library("auto_explain"))
-            && (self.state.call_depth.get() == 0 || settings.bool(Parameter::AutoExplainLogNestedStatements))
+        if (self.state.libraries.has_loaded_auto_explain.get() || settings.preloads_library("auto_explain"))
+            && (self.state.modes.call_depth.get() == 0
+                || settings.bool(Parameter::AutoExplainLogNestedStatements))
             && chance < settings.real(Parameter::AutoExplainSampleRate)
         {
             execution.start_clock();

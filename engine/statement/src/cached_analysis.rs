@@ -229,11 +229,9 @@ impl CachedAnalysis {
     ) -> PgResult<Arc<AnalyzedStatement>> {
         let recording = scope.catalog().start_recording();
         let context = AnalyzeContext { params: params.clone(), ..analyze_context(scope, env) };
-        let has_read_session = &scope.tx.state.has_read_session_state;
-        let outer = has_read_session.replace(false);
-        let (result, is_dated) = detect_relative_times(|| analyze_statement(statement, context));
-        let is_repeatable = !is_dated && !has_read_session.get();
-        has_read_session.update(|inner| inner || outer);
+        let analyze = || detect_relative_times(|| analyze_statement(statement, context));
+        let ((result, is_dated), has_read_session) = scope.tx.state.modes.session_reads.watch(analyze);
+        let is_repeatable = !is_dated && !has_read_session;
         let (query, found) = result?;
         let analyzed = AnalyzedStatement {
             catalog_dependencies: recording.finish(),

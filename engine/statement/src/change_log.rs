@@ -236,7 +236,7 @@ impl Transaction<'_> {
     fn log_table_description(self, table: Oid) -> PgResult<Option<Arc<EncodedTableDescription>>> {
         let txn = self.txn();
         let Some(top) = txn.top_xid().filter(|_| txn.logs_changes()) else { return Ok(None) };
-        let known = &mut *self.state.table_descriptions.borrow_mut();
+        let known = &mut *self.state.caches.table_descriptions.borrow_mut();
         let now = Some((top, txn.current_sub_id(), txn.command()));
         if known.validated_for_command != now {
             if known.validated_for_command.is_none_or(|(xid, ..)| xid != top) {

@@ -57,7 +57,7 @@ impl Transaction<'_> {
     /// Checks that `role` or `session_authorization` may be set to `name` now, and stores the role that the name
     /// resolves to.
     pub fn authorize_role_change(self, parameter: Parameter, name: Option<&str>) -> PgResult<()> {
-        if self.state.security_definer_depth.get() > 0 {
+        if self.state.modes.security_definer_depth.get() > 0 {
             return Err(self.role_change_forbidden_error(parameter));
         }
         if let Some(name) = name
@@ -123,8 +123,8 @@ impl Transaction<'_> {
 
     /// Builds the error for changing roles inside a security-definer function or a security-restricted operation.
     fn role_change_forbidden_error(self, parameter: Parameter) -> PgError {
-        let place = match self.state.tables_in_maintenance.borrow().len()
-            < self.state.security_definer_depth.get().max(1) as usize
+        let place = match self.state.modes.tables_in_maintenance.borrow().len()
+            < self.state.modes.security_definer_depth.get().max(1) as usize
         {
             true => "security-definer function",
             false => "security-restricted operation",
@@ -201,16 +201,13 @@ impl Transaction<'_> {
 
     /// Runs code supplied by an object's owner as that owner. The code cannot switch to another role.
     pub fn run_as_owner<T>(self, owner: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-        let definers = &self.state.security_definer_depth;
-        definers.set(definers.get() + 1);
-        let result = self.run_as_user(owner, run);
-        definers.set(definers.get() - 1);
-        result
+        let _mode = self.state.modes.security_definer_depth.descend();
+        self.run_as_user(owner, run)
     }
 
     /// Returns the number of nested calls of [`Transaction::run_as_owner`] that are running.
     pub fn security_definer_nesting_depth(self) -> u32 {
-        self.state.security_definer_depth.get()
+        self.state.modes.security_definer_depth.get()
     }
 
     /// Rechecks whether the current user is a superuser, which a statement may have changed.

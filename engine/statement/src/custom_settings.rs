@@ -13,7 +13,7 @@ impl Transaction<'_> {
         }
         let detail = if !name.split('.').all(is_identifier) {
             "Custom parameter names must be two or more simple identifiers separated by dots."
-        } else if name.starts_with(PLPGSQL_PREFIX) && self.state.has_loaded_plpgsql.get() {
+        } else if name.starts_with(PLPGSQL_PREFIX) && self.state.libraries.has_loaded_plpgsql.get() {
             "\"plpgsql\" is a reserved prefix."
         } else {
             return Ok(());
@@ -24,7 +24,7 @@ impl Transaction<'_> {
     /// Records a use of PL/pgSQL. The first use reserves the prefix `plpgsql.`, so that it cannot be used for
     /// custom settings.
     pub fn record_plpgsql_use(self) {
-        if self.state.has_loaded_plpgsql.replace(true) {
+        if self.state.libraries.has_loaded_plpgsql.replace(true) {
             return;
         }
         let names: Vec<String> = self.settings.borrow().custom_names().map(String::from).collect();

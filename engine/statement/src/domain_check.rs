@@ -91,7 +91,7 @@ impl StatementEnv<'_> {
 
     fn cached_domain_constraints(&self, domain: Oid) -> PgResult<Arc<Mutex<DomainConstraints>>> {
         let catalog_state = self.catalog.state();
-        if let Some(known) = self.tx.state.domain_constraints.borrow().by_domain.get(&domain)
+        if let Some(known) = self.tx.state.caches.domain_constraints.borrow().by_domain.get(&domain)
             && known.catalog_state.is_some()
             && known.catalog_state == catalog_state
             && known.constraints.lock().can_evaluate_now()
@@ -100,7 +100,7 @@ impl StatementEnv<'_> {
         }
         let rules = Arc::new(Mutex::new(self.compile_domain_constraints(domain)?));
         let known = CachedDomain { catalog_state, constraints: rules.clone() };
-        self.tx.state.domain_constraints.borrow_mut().by_domain.insert(domain, known);
+        self.tx.state.caches.domain_constraints.borrow_mut().by_domain.insert(domain, known);
         Ok(rules)
     }
 

@@ -20,7 +20,6 @@ use redoubt_functions::{
 };
 use redoubt_plan::{CatalogReader, PlanCatalog};
 use std::any::Any;
-use std::cell::RefCell;
 use std::sync::Arc;
 
 /// One statement's environment.
@@ -37,8 +36,6 @@ pub struct StatementEnv<'a> {
     pub search_path: &'a [Oid],
     /// Format settings that override the session's, such as the fixed ones used for text stored in the catalogs.
     pub formats: Option<Arc<FormatSettings>>,
-    /// The generator behind `random()`.
-    pub random_generator: &'a RefCell<Prng>,
 }
 
 impl StatementEnv<'_> {
@@ -94,7 +91,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn is_recreating_definition(&self) -> bool {
-        self.tx.state.is_recreating_definition.get()
+        self.tx.state.modes.is_recreating_definition.get()
     }
 
     fn transaction_timestamp_us(&self) -> i64 {
@@ -174,7 +171,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn check_domain(&self, domain: Oid, value: &Datum) -> PgResult<()> {
-        self.tx.state.has_read_session_state.set(true);
+        self.tx.state.modes.session_reads.record();
         self.check_domain_value(domain, value)
     }
 
@@ -183,7 +180,7 @@ impl Env for StatementEnv<'_> {
             && let [.., schema, _] = &redoubt_catalog::regnames::split_name(text)?[..]
             && let Some(schema) = self.scope.schema_oid(schema)?
         {
-            self.tx.state.has_read_session_state.set(true);
+            self.tx.state.modes.session_reads.record();
             self.scope.check_schema_usage(schema)?;
         }
         self.with_current_search_path(|env| {
@@ -233,7 +230,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn text_parameter(&self, name: &str) -> PgResult<Arc<str>> {
-        self.tx.state.has_read_session_state.set(true);
+        self.tx.state.modes.session_reads.record();
         self.tx.settings.show(name).map(Arc::from)
     }
 
@@ -275,7 +272,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn with_rng(&self, draw: &mut dyn FnMut(&mut Prng)) {
-        draw(&mut self.random_generator.borrow_mut());
+        draw(&mut self.tx.state.random.borrow_mut());
     }
 
     fn check_interrupts(&self) -> PgResult<()> {

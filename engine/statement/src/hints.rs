@@ -40,7 +40,7 @@ struct AppliedHints {
 impl Transaction<'_> {
     /// Implements `LOAD 'pg_hint_plan'`. Invalidates existing plans, because hints were ignored when they were built.
     pub fn load_hint_plan(self) {
-        if !self.state.has_loaded_hint_plan.replace(true) {
+        if !self.state.libraries.has_loaded_hint_plan.replace(true) {
             self.settings.invalidate_plans();
         }
     }
@@ -74,8 +74,8 @@ impl Transaction<'_> {
             return Ok(None);
         }
         let table = hint_table(scope)?;
-        let is_loaded =
-            self.state.has_loaded_hint_plan.get() || self.settings.borrow().preloads_library(EXTENSION_NAME);
+        let is_loaded = self.state.libraries.has_loaded_hint_plan.get()
+            || self.settings.borrow().preloads_library(EXTENSION_NAME);
         if table.is_none() && !is_loaded {
             return Ok(None);
         }

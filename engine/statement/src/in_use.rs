@@ -290,8 +290,8 @@ impl Transaction<'_> {
 
     /// Returns the tables that are in use by the commands that have called the current function.
     fn tables_of_calling_commands(self) -> BTreeSet<Oid> {
-        let depth = self.state.call_depth.get();
-        let maintained = self.state.tables_in_maintenance.borrow();
+        let depth = self.state.modes.call_depth.get();
+        let maintained = self.state.modes.tables_in_maintenance.borrow();
         let statements = self.state.running_statements.lock();
         let all = maintained.iter().chain(&statements.tables_under_command);
         all.filter(|(_, outer)| *outer < depth).map(|(table, _)| *table).collect()
@@ -299,7 +299,11 @@ impl Transaction<'_> {
 
     /// Calls `scan`, which passes a table's rows to expressions. The functions in those cannot run DDL on the table.
     pub fn with_table_in_use<T>(self, table: Oid, scan: impl FnOnce() -> T) -> T {
-        self.state.running_statements.lock().tables_under_command.push((table, self.state.call_depth.get()));
+        self.state
+            .running_statements
+            .lock()
+            .tables_under_command
+            .push((table, self.state.modes.call_depth.get()));
         let result = scan();
         self.state.running_statements.lock().tables_under_command.pop();
         result

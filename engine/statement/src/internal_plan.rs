@@ -27,11 +27,11 @@ impl Transaction<'_> {
     /// text must be schema-qualified.
     pub fn internal_plan(self, text: &str, types: &[Oid]) -> PgResult<Arc<Plan>> {
         let key = (text.to_string(), types.to_vec());
-        let known = self.state.internal_plans.borrow_mut().0.remove(&key);
+        let known = self.state.caches.internal_plans.borrow_mut().0.remove(&key);
         if let Some(cached) = known
             && let Some(planned) = self.reuse_cached_plan(&cached)?
         {
-            self.state.internal_plans.borrow_mut().0.insert(key, cached);
+            self.state.caches.internal_plans.borrow_mut().0.insert(key, cached);
             return Ok(planned.plan);
         }
         let statements = redoubt_sql::parse(text)?;
@@ -48,7 +48,7 @@ impl Transaction<'_> {
             )
         })?;
         if let Some(cached) = cached {
-            let mut plans = self.state.internal_plans.borrow_mut();
+            let mut plans = self.state.caches.internal_plans.borrow_mut();
             if plans.0.len() >= MAX_CACHED_PLANS {
                 plans.0.clear();
             }

@@ -198,12 +198,12 @@ impl StatementScope<'_> {
         let is_lz4 = &*self.tx.settings.text(Parameter::DefaultToastCompression) == "lz4";
         let default_method = if is_lz4 { 'l' } else { 'p' };
         let Some(now) = self.catalog().state() else { return self.open_table_uncached(oid, default_method) };
-        let known = self.tx.state.open_tables.borrow().get(now, oid);
+        let known = self.tx.state.caches.open_tables.borrow().get(now, oid);
         if let Some(table) = known.filter(|table| table.toast_options.default_compression == default_method) {
             return Ok(table);
         }
         let table = self.open_table_uncached(oid, default_method)?;
-        self.tx.state.open_tables.borrow_mut().insert(now, oid, table.clone());
+        self.tx.state.caches.open_tables.borrow_mut().insert(now, oid, table.clone());
         Ok(table)
     }
 

@@ -178,7 +178,7 @@ pub fn ignore_parameter_value_errors<T>(custom: PgResult<T>) -> PgResult<Option<
 
 /// A session's planning caches.
 #[derive(Default)]
-pub(crate) struct StatementCache {
+pub(crate) struct PlanningCaches {
     /// The plans of statements sent as text, keyed by their normalized form.
     pub(crate) plans_by_text: RefCell<TextPlanCache>,
     pub(crate) planner_cache: PlannerCache,
@@ -197,7 +197,7 @@ impl StatementScope<'_> {
             .filter(|checked| Some(checked.role_and_catalog_state) == under)
         {
             tx.check_read_only(plan)?;
-            tx.state.execution_cache.borrow_mut().admit_plan(plan, &cached.execution_slot);
+            tx.state.caches.executions.borrow_mut().admit_plan(plan, &cached.execution_slot);
             let mut any_new = false;
             for lock in &checked.locks {
                 any_new |= lock.acquire(tx.txn())?;

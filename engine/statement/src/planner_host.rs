@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 impl PlannerHost for StatementScope<'_> {
     fn cache(&self) -> Ref<'_, PlannerCache> {
-        Ref::map(self.tx.state.planning_caches.borrow(), |cache| &cache.planner_cache)
+        Ref::map(self.tx.state.caches.planning.borrow(), |cache| &cache.planner_cache)
     }
 
     fn sampled_stats(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {

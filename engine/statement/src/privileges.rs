@@ -123,10 +123,8 @@ impl Transaction<'_> {
     /// Builds a plan that will not be run now, which is allowed in a READ ONLY transaction. Routines called during
     /// planning are still checked as usual.
     pub fn plan_without_running<T>(self, plan: impl FnOnce() -> T) -> T {
-        let before = self.state.plan_only_call_depth.replace(Some(self.state.call_depth.get()));
-        let planned = plan();
-        self.state.plan_only_call_depth.set(before);
-        planned
+        let _mode = self.state.modes.plan_only_call_depth.enter(Some(self.state.modes.call_depth.get()));
+        plan()
     }
 
     /// Rejects a plan that writes in a read-only transaction.
@@ -135,7 +133,7 @@ impl Transaction<'_> {
     /// `25006` if the plan is rejected.
     pub fn check_read_only(self, plan: &Plan) -> PgResult<()> {
         if plan.read_only
-            || self.state.plan_only_call_depth.get() == Some(self.state.call_depth.get())
+            || self.state.modes.plan_only_call_depth.get() == Some(self.state.modes.call_depth.get())
             || !(self.settings.bool(Parameter::TransactionReadOnly) || self.txn().must_stay_read_only())
         {
             return Ok(());
@@ -242,7 +240,9 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501` if the role lacks the privilege.
     pub fn check_referenced_types(&self, references: &[ObjectAddress]) -> PgResult<()> {
-        if !Behavior::ReferencedTypesNeedUsage.is_enabled() || self.tx.state.is_recreating_definition.get() {
+        if !Behavior::ReferencedTypesNeedUsage.is_enabled()
+            || self.tx.state.modes.is_recreating_definition.get()
+        {
             return Ok(());
         }
         let types = references.iter().filter(|one| one.class == class::TYPE && !is_built_in(one.object));
@@ -475,10 +475,8 @@ impl Transaction<'_> {
     /// Calls `run` to recreate a stored definition. While it runs, the role needs no USAGE on the definition's types
     /// and no CREATE on its tablespace.
     pub fn run_without_usage_and_create_checks<T>(self, run: impl FnOnce() -> T) -> T {
-        let before = self.state.is_recreating_definition.replace(true);
-        let result = run();
-        self.state.is_recreating_definition.set(before);
-        result
+        let _mode = self.state.modes.is_recreating_definition.enter(true);
+        run()
     }
 
     /// Whether the current role is a superuser or has the privileges of `rds_superuser`.

@@ -16,7 +16,7 @@ impl Transaction<'_> {
         let owner = StatementScope::current(self)?.relation(table)?.owner;
         let was_restricted = self.state.triggers.deferred_events.borrow_mut().set_security_restricted(true);
         let changes = self.settings.undo_stack_len();
-        self.state.tables_in_maintenance.borrow_mut().push((table, self.state.call_depth.get()));
+        self.state.modes.tables_in_maintenance.borrow_mut().push((table, self.state.modes.call_depth.get()));
         let result = self.run_as_owner(owner, || {
             if Behavior::MaintainPrivilege.is_enabled() {
                 self.settings.set(
@@ -29,7 +29,7 @@ impl Transaction<'_> {
             }
             run()
         });
-        self.state.tables_in_maintenance.borrow_mut().pop();
+        self.state.modes.tables_in_maintenance.borrow_mut().pop();
         if self.settings.undo_changes_after(changes) {
             self.host.apply_timeouts();
         }
@@ -43,7 +43,7 @@ impl Transaction<'_> {
     /// # Errors
     /// `42501` if the action is rejected.
     pub fn check_not_restricted(self, action: &str) -> PgResult<()> {
-        if self.state.tables_in_maintenance.borrow().is_empty() {
+        if self.state.modes.tables_in_maintenance.borrow().is_empty() {
             return Ok(());
         }
         let message = format!("cannot {action} within security-restricted operation");

@@ -109,7 +109,7 @@ impl Transaction<'_> {
         let mut has_waited = false;
         for &relation in relations {
             let tag = LockTag::Relation { database: self.session_info.database, relation };
-            let is_first_use = self.state.used_row_types.borrow_mut().insert(relation);
+            let is_first_use = self.state.caches.used_row_types.borrow_mut().insert(relation);
             if locks.strongest_held_mode(backend, tag).is_some() {
                 continue;
             }

@@ -312,11 +312,7 @@ impl RunningStatement {
         if let Some(snapshot) = &self.snapshot {
             storage.snapshot = snapshot.clone();
         }
-        let was_in_executor = scope.tx.state.is_in_executor.replace(true);
-        let result =
-            self.with_execution(|execution| run(execution, &ExecContext { env: &env, storage: &storage }));
-        scope.tx.state.is_in_executor.set(was_in_executor);
-        result
+        self.with_execution(|execution| run(execution, &ExecContext { env: &env, storage: &storage }))
     }
 
     /// Passes the execution to a part of the executor that drives the plan's nodes itself: COPY FROM, or a foreign key

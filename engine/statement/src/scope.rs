@@ -90,7 +90,7 @@ impl SearchPathInputs {
             && (self.users.user_oid, self.users.is_superuser) == (users.user_oid, users.is_superuser)
             && arc_values_equal(&self.users.current_user, &users.current_user)
             && self.temporary_schema_name == tx.state.temporary_objects.schema_name()
-            && self.schema_being_created == tx.state.schema_being_created.get()
+            && self.schema_being_created == tx.state.modes.schema_being_created.get()
     }
 }
 
@@ -124,7 +124,7 @@ impl<'a> StatementScope<'a> {
             catalog_snapshot.as_ref().unwrap_or(&snapshot),
         );
         let catalogs = tx.catalog.view_over_store(&store, store.snapshot_lsn()).state();
-        if let Some(known) = &*tx.state.cached_search_path.borrow()
+        if let Some(known) = &*tx.state.caches.search_path.borrow()
             && catalogs.is_some_and(|now| known.inputs.are_current(&tx, now))
         {
             return Ok(StatementScope::from_parts(
@@ -241,7 +241,6 @@ impl<'a> StatementScope<'a> {
             catalog: self.initial_catalog(),
             search_path: &self.search_path,
             formats: None,
-            random_generator: &self.tx.state.random,
         }
     }
 
@@ -338,10 +337,10 @@ impl<'a> StatementScope<'a> {
             search_path_setting: self.tx.settings.search_path(),
             users: self.tx.session_info.users.borrow().clone(),
             temporary_schema_name: state.temporary_objects.schema_name(),
-            schema_being_created: state.schema_being_created.get(),
+            schema_being_created: state.modes.schema_being_created.get(),
         };
         let StatementScope { creation_schema, temporary_schema, .. } = *self;
-        state.cached_search_path.replace(Some(CachedSearchPath {
+        state.caches.search_path.replace(Some(CachedSearchPath {
             inputs,
             search_path: self.search_path.clone(),
             creation_schema,
@@ -362,7 +361,7 @@ impl<'a> StatementScope<'a> {
         }
         let mut path = Vec::new();
         let mut creation = CreationSchema::NoUsableSchema;
-        if let Some(schema) = self.tx.state.schema_being_created.get() {
+        if let Some(schema) = self.tx.state.modes.schema_being_created.get() {
             path.push(schema);
             creation = CreationSchema::Schema(schema);
         }

@@ -1,11 +1,11 @@
 //! Exports and restores this crate's state when a session moves to another instance. The rules are in
 //! `engine/session/src/session_move.rs`.
 
-use crate::transaction::StatementState;
+use crate::session_state::{LibraryState, SessionState};
 use redoubt_functions::random::Prng;
 use serde::{Deserialize, Serialize};
 
-/// The part of a [`StatementState`] that is transferred when a session moves.
+/// The part of a [`SessionState`] that is transferred when a session moves.
 #[derive(Serialize, Deserialize)]
 pub struct MovedStatementState {
     random: Prng,
@@ -16,49 +16,38 @@ pub struct MovedStatementState {
     audited_statements: u64,
 }
 
-impl StatementState {
+impl SessionState {
     /// Exports the state for a move. Must be called between transactions.
     ///
     /// # Errors
     /// Returns the reason why the session cannot move.
     pub fn export_for_move(&self) -> Result<MovedStatementState, &'static str> {
-        let StatementState {
+        let SessionState {
             random,
-            has_loaded_plpgsql,
-            has_loaded_hint_plan,
-            audit,
+            libraries,
             temporary_objects,
             triggers,
-            // The session exports this itself, in the field where earlier releases expect it.
-            has_loaded_auto_explain: _,
             // The roles are resolved again from the settings, and must come out the same.
             resolved_roles: _,
-            // Caches.
-            planning_caches: _,
-            execution_cache: _,
-            open_tables: _,
-            internal_plans: _,
-            domain_constraints: _,
-            table_descriptions: _,
-            cached_search_path: _,
-            used_row_types: _,
             // These are specific to this instance.
-            buffercache_pages: _,
+            caches: _,
             work_space: _,
             // These do not outlive a statement or transaction.
-            client_text: _,
-            security_definer_depth: _,
-            is_recreating_definition: _,
-            plan_only_call_depth: _,
-            suppressed_notice_flag: _,
-            has_read_session_state: _,
-            call_depth: _,
+            modes: _,
             running_statements: _,
-            is_in_executor: _,
-            tables_in_maintenance: _,
             transaction_stats: _,
-            schema_being_created: _,
         } = self;
+        let LibraryState {
+            audit,
+            has_loaded_hint_plan,
+            has_loaded_plpgsql,
+            // The session exports this itself, in the field where the previous release expects it.
+            has_loaded_auto_explain: _,
+            // This does not outlive a statement.
+            hinted_text: _,
+            // This is specific to this instance.
+            buffercache_pages: _,
+        } = libraries;
         temporary_objects.check_session_may_move()?;
         triggers.check_session_may_move()?;
         Ok(MovedStatementState {
@@ -74,9 +63,9 @@ impl StatementState {
         let MovedStatementState { random, has_loaded_plpgsql, has_loaded_hint_plan, audited_statements } =
             moved;
         self.random.replace(random);
-        self.has_loaded_plpgsql.set(has_loaded_plpgsql);
-        self.has_loaded_hint_plan.set(has_loaded_hint_plan);
-        if let Some(audit) = &mut self.audit {
+        self.libraries.has_loaded_plpgsql.set(has_loaded_plpgsql);
+        self.libraries.has_loaded_hint_plan.set(has_loaded_hint_plan);
+        if let Some(audit) = &mut self.libraries.audit {
             audit.get_mut().restore_after_session_move(audited_statements);
         }
     }

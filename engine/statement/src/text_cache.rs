@@ -66,9 +66,9 @@ impl<'s> Transaction<'s> {
             // DataFusion might be unable to run a generic plan, and few of its queries are cheap enough to benefit.
             return Ok(None);
         }
-        let mut cache = self.state.planning_caches.borrow().plans_by_text.take();
+        let mut cache = self.state.caches.planning.borrow().plans_by_text.take();
         let found = self.find_or_plan(&mut cache, text, normalised);
-        self.state.planning_caches.borrow().plans_by_text.replace(cache);
+        self.state.caches.planning.borrow().plans_by_text.replace(cache);
         found
     }
 
@@ -116,10 +116,10 @@ impl<'s> Transaction<'s> {
                     return Ok(None);
                 };
                 // Do not cache a statement whose analysis emits a notice, because it must do so on every execution.
-                self.state.suppressed_notice_flag.set(Some(false));
-                let plan = plan_parameterized(&scope, &statement, lifted, &literals);
-                let is_quiet = self.state.suppressed_notice_flag.take() == Some(false);
-                let plan = propagate_transient_error(plan)?.ok().flatten().filter(|_| is_quiet);
+                let trial =
+                    || self.without_notices(|| plan_parameterized(&scope, &statement, lifted, &literals));
+                let (plan, has_notices) = self.state.modes.suppressed_notices.watch(trial);
+                let plan = propagate_transient_error(plan)?.ok().flatten().filter(|_| !has_notices);
                 *state = plan.map_or(TextPlanState::Uncacheable(made_under), TextPlanState::Planned);
                 scope = look()?;
             }
@@ -195,7 +195,7 @@ fn plan_parameterized(
     );
     let analyzed =
         |params| analyze_statement(statement, AnalyzeContext { params, ..analyze_context(scope, &env) });
-    if !tx.state.planning_caches.borrow().planner_cache.partitions.is_empty() {
+    if !tx.state.caches.planning.borrow().planner_cache.partitions.is_empty() {
         // A trial planning pass that stops early, to avoid opening thousands of partitions for a plan that would not be
         // cached.
         let (query, mut settings) = (analyzed(params.clone())?.0, tx.planner_settings());

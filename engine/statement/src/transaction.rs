@@ -1,24 +1,14 @@
 //! The transaction that a statement runs in.
 
 use crate::block::TransactionBlock;
-use crate::current_role::ResolvedRoles;
-use crate::domain_check::DomainConstraintCache;
 use crate::host::StatementHost;
-use crate::internal_plan::InternalPlanCache;
-use crate::plan_cache::{ExecutionCache, StatementCache};
-use crate::scope::CachedSearchPath;
 use crate::session_info::SessionInfo;
-use crate::settings::{Parameter, SessionSettings, Settings};
-use crate::temporary::TemporaryState;
-use crate::triggers::TriggerState;
+use crate::session_state::SessionState;
+use crate::settings::{Parameter, SessionSettings};
 use redoubt_catalog::SessionCatalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_exec::WorkSpace;
-use redoubt_functions::Oid;
-use redoubt_functions::random::Prng;
 use redoubt_txn::{Isolation, LockPromotionLimits, SerializableOptions, Txn};
-use std::cell::{Cell, OnceCell, RefCell};
-use std::sync::Arc;
+use std::cell::OnceCell;
 
 /// A statement's borrowed handle to its session's transaction: the user, the settings and the locks.
 ///
@@ -37,116 +27,9 @@ pub struct Transaction<'a> {
     /// The transaction block state.
     pub block: &'a TransactionBlock,
     /// The state that persists between the session's statements.
-    pub state: &'a StatementState,
+    pub state: &'a SessionState,
     /// The callbacks into the layers above this crate.
     pub host: &'a dyn StatementHost,
-}
-
-/// The per-session state of this crate, which persists between statements.
-pub struct StatementState {
-    /// The planning caches, including the plans of statements sent as text.
-    pub(crate) planning_caches: RefCell<StatementCache>,
-    pub(crate) execution_cache: RefCell<ExecutionCache>,
-    pub(crate) open_tables: RefCell<crate::open::OpenTables>,
-    /// The cached plans of foreign key actions.
-    pub(crate) internal_plans: RefCell<InternalPlanCache>,
-    pub(crate) domain_constraints: RefCell<DomainConstraintCache>,
-    pub(crate) table_descriptions: RefCell<crate::change_log::TableDescriptionCache>,
-    /// The audit state. `None` unless `pgaudit` is preloaded.
-    pub(crate) audit: Option<RefCell<crate::audit::AuditState>>,
-    /// The pages that `pg_buffercache` last listed, in `bufferid` order.
-    pub buffercache_pages: RefCell<Vec<redoubt_page::PageId>>,
-    pub(crate) cached_search_path: RefCell<Option<CachedSearchPath>>,
-    pub(crate) resolved_roles: RefCell<ResolvedRoles>,
-    /// The relations whose row types the session has used.
-    pub(crate) used_row_types: RefCell<rustc_hash::FxHashSet<Oid>>,
-    /// The temporary file space to which statements spill data.
-    pub work_space: WorkSpace,
-    /// The number of running functions that execute with their owner's privileges.
-    pub(crate) security_definer_depth: Cell<u32>,
-    /// Whether an object's stored definition is being recreated from its SQL, in which case some privilege checks are
-    /// skipped, and it may contain what only an earlier release accepted.
-    pub is_recreating_definition: Cell<bool>,
-    /// Set while plans are being built that will not be run, to the function call depth at which they are built. Such
-    /// plans may contain writes even in a READ ONLY transaction.
-    pub(crate) plan_only_call_depth: Cell<Option<u32>>,
-    /// `Some` while notices are suppressed, which happens while a plan is built as a trial or rebuilt after eviction
-    /// from the cache. The value is whether any notice has been suppressed so far.
-    pub(crate) suppressed_notice_flag: Cell<Option<bool>>,
-    /// Whether a function has read session state other than the format settings. If that happens during analysis, the
-    /// query tree cannot be rebuilt identically, so the tree is never evicted from the cache. See
-    /// [`crate::cached_analysis`].
-    pub(crate) has_read_session_state: Cell<bool>,
-    /// The nesting depth of running function calls.
-    pub call_depth: Cell<u32>,
-    /// The statements that have been started and have not ended.
-    pub(crate) running_statements: crate::in_use::StatementRegistry,
-    /// Whether a running statement is currently inside the executor.
-    pub is_in_executor: Cell<bool>,
-    /// The tables that commands are indexing, rewriting or populating, each with the command's call depth.
-    pub(crate) tables_in_maintenance: RefCell<Vec<(Oid, u32)>>,
-    /// Whether `LOAD 'auto_explain'` has run.
-    pub has_loaded_auto_explain: Cell<bool>,
-    /// Whether `LOAD 'pg_hint_plan'` has run.
-    pub(crate) has_loaded_hint_plan: Cell<bool>,
-    /// The text of the client's statement. Recorded only while the hint table is in use.
-    pub(crate) client_text: RefCell<Option<crate::hints::ClientQueryText>>,
-    /// Whether the session has loaded or compiled PL/pgSQL.
-    pub(crate) has_loaded_plpgsql: Cell<bool>,
-    /// The generator behind `random()`.
-    pub random: RefCell<Prng>,
-    /// The session's temporary schema and ON COMMIT actions.
-    pub temporary_objects: TemporaryState,
-    /// Compiled trigger conditions and deferred trigger events.
-    pub triggers: TriggerState,
-    /// The transaction's row change counts and other statistics.
-    pub transaction_stats: RefCell<crate::statistics::transaction_stats::TransactionStats>,
-    /// The schema that a CREATE SCHEMA with subcommands is creating. It comes first in the search path and receives new
-    /// objects.
-    pub schema_being_created: Cell<Option<Oid>>,
-}
-
-impl StatementState {
-    /// Creates the state of a new session.
-    pub fn new(settings: &Settings, process_id: i32) -> StatementState {
-        StatementState {
-            planning_caches: RefCell::default(),
-            execution_cache: RefCell::default(),
-            open_tables: RefCell::default(),
-            internal_plans: RefCell::default(),
-            domain_constraints: RefCell::default(),
-            table_descriptions: RefCell::default(),
-            audit: settings.preloads_library("pgaudit").then(RefCell::default),
-            buffercache_pages: RefCell::default(),
-            cached_search_path: RefCell::default(),
-            resolved_roles: RefCell::default(),
-            used_row_types: RefCell::default(),
-            work_space: crate::work_limits::new_work_space(settings, process_id),
-            security_definer_depth: Cell::new(0),
-            is_recreating_definition: Cell::new(false),
-            plan_only_call_depth: Cell::new(None),
-            suppressed_notice_flag: Cell::new(None),
-            has_read_session_state: Cell::new(false),
-            call_depth: Cell::new(0),
-            running_statements: Arc::default(),
-            is_in_executor: Cell::new(false),
-            tables_in_maintenance: RefCell::default(),
-            has_loaded_auto_explain: Cell::new(false),
-            has_loaded_hint_plan: Cell::new(false),
-            client_text: RefCell::default(),
-            has_loaded_plpgsql: Cell::new(false),
-            random: RefCell::new(Prng::from_entropy()),
-            temporary_objects: TemporaryState::default(),
-            triggers: TriggerState::default(),
-            transaction_stats: RefCell::default(),
-            schema_being_created: Cell::new(None),
-        }
-    }
-
-    /// Discards the cached plans of statements sent as text.
-    pub fn discard_plans(&self) {
-        self.planning_caches.take();
-    }
 }
 
 impl<'s> Transaction<'s> {
@@ -249,7 +132,7 @@ impl<'s> Transaction<'s> {
     /// Fails inside a transaction block or a function. Called for statements that cannot run there (`VACUUM`, `CREATE
     /// DATABASE`).
     pub fn check_outside_block(self, statement: &str) -> PgResult<()> {
-        if self.state.call_depth.get() > 0 {
+        if self.state.modes.call_depth.get() > 0 {
             return Err(not_top_level_error(statement));
         }
         self.block.check_outside_block(statement)
@@ -267,15 +150,21 @@ impl<'s> Transaction<'s> {
     /// Whether a procedure called by the client may commit or roll back. It may not inside a transaction block, which
     /// only the client can end.
     pub fn may_end_transactions(self) -> bool {
-        !self.block.is_client_transaction() && self.state.call_depth.get() == 0
+        !self.block.is_client_transaction() && self.state.modes.call_depth.get() == 0
     }
 
     /// Logs a notice or warning and sends it to the client, unless notices are suppressed.
     pub fn notice(self, report: PgError) {
-        match self.state.suppressed_notice_flag.get() {
-            Some(_) => self.state.suppressed_notice_flag.set(Some(true)),
-            None => self.host.notice(report),
+        match self.state.modes.suppresses_notices.get() {
+            true => self.state.modes.suppressed_notices.record(),
+            false => self.host.notice(report),
         }
+    }
+
+    /// Calls `run` with notices suppressed. Used for trials, and to repeat work whose notices the client has received.
+    pub(crate) fn without_notices<T>(self, run: impl FnOnce() -> T) -> T {
+        let _mode = self.state.modes.suppresses_notices.enter(true);
+        run()
     }
 
     /// Returns the value of `client_encoding`.

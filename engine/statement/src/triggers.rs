@@ -113,7 +113,7 @@ impl Transaction<'_> {
     /// Whether the current statement applies a row that a subscription has received. The statements of its row triggers
     /// do not.
     pub(crate) fn applies_replicated_row(self) -> bool {
-        self.state.triggers.is_applying_replicated_row.get() && self.state.call_depth.get() == 0
+        self.state.triggers.is_applying_replicated_row.get() && self.state.modes.call_depth.get() == 0
     }
 
     /// Fires a statement-level trigger.

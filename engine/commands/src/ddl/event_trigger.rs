@@ -212,7 +212,7 @@ impl EventTriggerScope {
             return Ok(None);
         }
         // Statements embedded in CREATE SCHEMA count as part of it, and do not fire the event themselves.
-        if tx.state.schema_being_created.get().is_none() {
+        if tx.state.modes.schema_being_created.get().is_none() {
             fire_event_triggers(tx, EVENT_COMMAND_START, &command_tag, || Ok(Vec::new()))?;
         }
         Ok(Some(EventTriggerScope(
@@ -231,7 +231,7 @@ impl EventTriggerScope {
             .and_then(|EventTriggerScope(outer)| std::mem::replace(&mut *tx.catalog.journal().lock(), outer));
         let Some(mut journal) = journal.filter(|_| result.is_ok()) else { return result };
         tx.ensure_transaction()?;
-        if tx.state.schema_being_created.get().is_some() {
+        if tx.state.modes.schema_being_created.get().is_some() {
             let done = reported_commands(&StatementScope::current(tx)?, statement, &journal)?;
             if let Some(outer) = &mut *tx.catalog.journal().lock() {
                 outer.schema_elements.extend(done);

@@ -32,7 +32,7 @@ pub fn buffer_rows(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = 
     let buffers = buffer_pool(scope.tx).buffer_states();
     let ids = Vec::from_iter(buffers.iter().map(|buffer| buffer.id));
     let tags = redoubt_buffer::run_blocking(|| buffer_tags(scope, &ids))?;
-    scope.tx.state.buffercache_pages.replace(ids);
+    scope.tx.state.libraries.buffercache_pages.replace(ids);
     Ok((0..capacity_pages(scope.tx).max(buffers.len())).map(move |at| {
         let mut row = vec![count_datum(at + 1)];
         if let Some((buffer, tag)) = buffers.get(at).zip(tags.get(at)) {
@@ -70,7 +70,7 @@ pub fn usage_counts(tx: Transaction<'_>) -> Vec<Vec<Datum>> {
 /// Implements `pg_buffercache_evict`. It never flushes a page.
 pub fn evict(tx: Transaction<'_>, number: i32) -> PgResult<Vec<Datum>> {
     check_superuser(tx, "pg_buffercache_evict")?;
-    let mut listed = tx.state.buffercache_pages.borrow_mut();
+    let mut listed = tx.state.libraries.buffercache_pages.borrow_mut();
     if listed.is_empty() {
         *listed = cached_pages(tx);
     }

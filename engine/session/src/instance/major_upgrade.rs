@@ -9,9 +9,9 @@ use redoubt_catalog::{Catalog, MajorUpgrade};
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::Lsn;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::session_state::SessionState;
 use redoubt_statement::settings::Settings;
 use redoubt_statement::temporary::SCHEMA_OWNER;
-use redoubt_statement::transaction::StatementState;
 use redoubt_version::PostgresVersion;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl Session {
     fn switch_database(&mut self, database: &PgDatabase) {
         (self.info.database, self.info.database_name) = (database.oid, database.datname.clone());
         self.catalog = Catalog::new().new_session(database.oid);
-        self.state = StatementState::new(&self.instance.settings(), self.registration.process_id);
+        self.state = SessionState::new(&self.instance.settings(), self.registration.process_id);
     }
 }
 

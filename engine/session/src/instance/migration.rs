@@ -73,7 +73,7 @@ impl Instance {
         let parameters =
             [("user", user), ("database", database)].into_iter().chain(MIGRATION_SESSION_SETTINGS);
         let parameters = parameters.map(|(name, value)| (name.into(), value.into())).collect();
-        let session = Session::start(
+        let mut session = Session::start(
             self,
             SessionStart {
                 parameters,
@@ -83,7 +83,7 @@ impl Instance {
             },
         )?;
         session.info.backend.set_lock_timeout(std::time::Duration::from_secs(1));
-        session.state.is_recreating_definition.set(true);
+        session.state.modes.is_recreating_definition.set_outermost(true);
         Ok(session)
     }
 

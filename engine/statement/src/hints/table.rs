@@ -46,8 +46,8 @@ impl Transaction<'_> {
     #[inline]
     pub fn record_statement_text(self, text: &str, statement_offset: usize) {
         if self.uses_hint_table() {
-            let call_depth = self.state.call_depth.get();
-            self.state.client_text.replace(Some(ClientQueryText {
+            let call_depth = self.state.modes.call_depth.get();
+            self.state.libraries.hinted_text.replace(Some(ClientQueryText {
                 text: text.into(),
                 statement_offset,
                 call_depth,
@@ -61,10 +61,12 @@ impl Transaction<'_> {
         table: &Relation,
         text: StatementTextSource<'_>,
     ) -> PgResult<Option<String>> {
-        let noted = self.state.client_text.borrow().clone();
+        let noted = self.state.libraries.hinted_text.borrow().clone();
         let keys = match (text, noted) {
             (StatementTextSource::Routine(text), _) => self.hint_table_keys(text, 0)?,
-            (StatementTextSource::Client, Some(noted)) if noted.call_depth == self.state.call_depth.get() => {
+            (StatementTextSource::Client, Some(noted))
+                if noted.call_depth == self.state.modes.call_depth.get() =>
+            {
                 self.hint_table_keys(&noted.text, noted.statement_offset)?
             }
             _ => None,

@@ -4,7 +4,6 @@ use super::plan_choice::CustomPlanStats;
 use super::{CachedPlan, PlanConditions};
 use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
-use crate::transaction::{StatementState, Transaction};
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use std::sync::{Arc, Weak};
@@ -87,26 +86,5 @@ impl EvictedPlan {
         let mut cached = CachedPlan::new(scope, made_under, planned).for_prepared_statement();
         *cached.custom_plan_stats.get_mut() = self.custom_plan_stats;
         Ok(Some(cached))
-    }
-}
-
-impl Transaction<'_> {
-    /// Calls `run` with notices suppressed. Used to repeat work whose notices the client has already received.
-    pub(crate) fn without_notices<T>(self, run: impl FnOnce() -> T) -> T {
-        let outer = self.state.suppressed_notice_flag.replace(Some(false));
-        let result = run();
-        self.state.suppressed_notice_flag.set(outer);
-        result
-    }
-}
-
-impl StatementState {
-    /// Drops the session's cached plans for statement texts and for foreign key actions, and its cache of open tables.
-    /// No statement may be running.
-    pub fn evict_caches(&self) {
-        self.discard_plans();
-        self.internal_plans.take();
-        self.open_tables.take();
-        self.triggers.last_table.take();
     }
 }

@@ -99,7 +99,7 @@ impl StatementScope<'_> {
     /// nothing has changed since.
     pub(crate) fn acquire_execution(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
         let mut generation = 0;
-        if let Some(slot) = self.tx.state.execution_cache.borrow().slot_for_plan(plan)
+        if let Some(slot) = self.tx.state.caches.executions.borrow().slot_for_plan(plan)
             && let now @ Some(_) = self.executor_state_dependencies()
         {
             let mut slot = slot.lock();
@@ -126,7 +126,7 @@ impl StatementScope<'_> {
     /// Ends an execution. Its executor state is kept for reuse if the plan is cached, and the catalogs, user and
     /// settings have not changed since the state was created.
     pub(crate) fn release_execution(&self, mut execution: Box<Execution>) {
-        let Some(slot) = self.tx.state.execution_cache.borrow().slot_for_plan(execution.plan()) else {
+        let Some(slot) = self.tx.state.caches.executions.borrow().slot_for_plan(execution.plan()) else {
             return;
         };
         let mut slot = slot.lock();

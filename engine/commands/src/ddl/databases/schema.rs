@@ -77,10 +77,8 @@ fn create_elements(
         _ => 4,
     });
     tx.txn().advance_command()?;
-    let outer = tx.state.schema_being_created.replace(Some(schema));
-    let result = tx.run_as_user(owner, || elements.into_iter().try_for_each(run));
-    tx.state.schema_being_created.set(outer);
-    result
+    let _mode = tx.state.modes.schema_being_created.enter(Some(schema));
+    tx.run_as_user(owner, || elements.into_iter().try_for_each(run))
 }
 
 /// Checks that the current role has the CREATE privilege on the database.

@@ -133,7 +133,7 @@ pub(crate) fn assign_tablespace(
     if stored == relation.class.reltablespace {
         return Ok(());
     }
-    if stored != 0 && !tx.state.is_recreating_definition.get() {
+    if stored != 0 && !tx.state.modes.is_recreating_definition.get() {
         check_usage_or_create_privilege(&scope, tx.session_info.user_oid(), class::TABLESPACE, stored)?;
     }
     Ddl::new(scope.store(), &scope.search_path).set_tablespace(relation.oid, stored)

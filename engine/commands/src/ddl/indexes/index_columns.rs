@@ -181,7 +181,7 @@ impl IndexColumns {
         warn_if_cast_can_vary(scope, &element.expr, &expr)?;
         self.references.merge_from(expr_references(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
-        if !scope.tx.state.is_recreating_definition.get()
+        if !scope.tx.state.modes.is_recreating_definition.get()
             && !matches!(element.expr, ast::Expr::Stored(_))
             && scope.catalog().require_type_info(ty.type_oid)?.typtype == 'p'
         {

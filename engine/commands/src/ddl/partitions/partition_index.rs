@@ -303,7 +303,7 @@ pub(crate) fn check_key_covers_partition_key(
         }
         let found = index.columns[..index.key_column_count].iter().position(|own| {
             own.attnum == column.attno
-                && (own.collation == column.collation || scope.tx.state.is_recreating_definition.get())
+                && (own.collation == column.collation || scope.tx.state.modes.is_recreating_definition.get())
         });
         let found = match found {
             Some(at)

@@ -119,7 +119,8 @@ fn check_body(tx: Transaction<'_>, row: &PgProc, is_plpgsql: bool, offset: Optio
         // The body may call the function itself.
         let scope = StatementScope::current(tx)?;
         if is_plpgsql {
-            let is_clients = tx.state.call_depth.get() == 0 && tx.catalog.extension_script().lock().is_none();
+            let is_clients =
+                tx.state.modes.call_depth.get() == 0 && tx.catalog.extension_script().lock().is_none();
             plpgsql::check_plpgsql_body(&scope, row, offset.filter(|_| is_clients))
         } else {
             routine::check_sql_body(&scope, row)

@@ -36,7 +36,7 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
         ));
     }
     if check_library_is_built_in(library, &["auto_explain"]).is_ok() {
-        tx.state.has_loaded_auto_explain.set(true);
+        tx.state.libraries.has_loaded_auto_explain.set(true);
         return Ok(());
     }
     if check_library_is_built_in(library, &["pg_hint_plan"]).is_ok() {

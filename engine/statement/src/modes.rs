@@ -1,0 +1,94 @@
+//! Modes that a call enters for everything that it calls. Each must reach through the executor and users' functions, so
+//! it cannot be an argument.
+
+use redoubt_functions::Oid;
+use std::cell::{Cell, RefCell};
+
+/// The modes of a session. None outlives the call that entered it.
+#[derive(Default)]
+pub struct Modes {
+    /// The nesting depth of running function calls.
+    pub call_depth: Scoped<u32>,
+    /// The number of running functions that execute with their owner's privileges.
+    pub(crate) security_definer_depth: Scoped<u32>,
+    /// Whether an object's stored definition is being recreated from its SQL, in which case some privilege checks are
+    /// skipped, and it may contain what only an earlier release accepted.
+    pub is_recreating_definition: Scoped<bool>,
+    /// The schema that a CREATE SCHEMA with subcommands is creating. It comes first in the search path and receives new
+    /// objects.
+    pub schema_being_created: Scoped<Option<Oid>>,
+    /// The call depth at which plans are being built that will not be run. Such plans may contain writes even in a READ
+    /// ONLY transaction.
+    pub(crate) plan_only_call_depth: Scoped<Option<u32>>,
+    /// Whether notices are suppressed, as they are while a plan is built as a trial or rebuilt after eviction.
+    pub(crate) suppresses_notices: Scoped<bool>,
+    /// The tables that commands are indexing, rewriting or populating, each with the command's call depth.
+    pub(crate) tables_in_maintenance: RefCell<Vec<(Oid, u32)>>,
+    /// Counts the suppressed notices.
+    pub(crate) suppressed_notices: EventCounter,
+    /// Counts the times that a function has read more of the session than its format settings. A query tree whose
+    /// analysis did so cannot be rebuilt identically ([`crate::cached_analysis`]).
+    pub(crate) session_reads: EventCounter,
+}
+
+/// A value that changes only for the lifetime of a guard.
+#[derive(Default)]
+pub struct Scoped<T>(Cell<T>);
+
+/// Restores the outer value of a [`Scoped`] when it is dropped.
+#[must_use]
+pub struct ModeGuard<'a, T: Copy> {
+    mode: &'a Cell<T>,
+    outer: T,
+}
+
+impl<T: Copy> Scoped<T> {
+    /// Returns the current value.
+    #[inline]
+    pub fn get(&self) -> T {
+        self.0.get()
+    }
+
+    /// Sets the value until the guard is dropped.
+    #[inline]
+    pub fn enter(&self, value: T) -> ModeGuard<'_, T> {
+        ModeGuard { mode: &self.0, outer: self.0.replace(value) }
+    }
+
+    /// Sets the value that holds outside all guards.
+    pub fn set_outermost(&mut self, value: T) {
+        self.0.set(value);
+    }
+}
+
+impl Scoped<u32> {
+    /// Adds one to the depth until the guard is dropped.
+    #[inline]
+    pub fn descend(&self) -> ModeGuard<'_, u32> {
+        self.enter(self.get() + 1)
+    }
+}
+
+impl<T: Copy> Drop for ModeGuard<'_, T> {
+    #[inline]
+    fn drop(&mut self) {
+        self.mode.set(self.outer);
+    }
+}
+
+/// Lets a caller find out whether something happened during a call.
+#[derive(Default)]
+pub(crate) struct EventCounter(Cell<u64>);
+
+impl EventCounter {
+    pub fn record(&self) {
+        self.0.update(|count| count + 1);
+    }
+
+    /// Calls `run`, and also returns whether an event was recorded meanwhile.
+    pub fn watch<T>(&self, run: impl FnOnce() -> T) -> (T, bool) {
+        let before = self.0.get();
+        let result = run();
+        (result, self.0.get() != before)
+    }
+}
