@@ -3,7 +3,6 @@
 
 pub(crate) mod files;
 
-use crate::RelKind;
 use crate::acl::AclItem;
 use crate::rows::{CatalogColumns, CatalogRow, PgDepend, PgProc, PgRewrite, array_datum, element_type};
 use crate::sql_bodies::sql_body;
@@ -207,6 +206,7 @@ fn built_in_role_oid(name: &str) -> PgResult<Oid> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::RelKind;
     use crate::rows::{CATALOGS, PgAttribute, PgClass, PgNamespace};
 
     #[test]

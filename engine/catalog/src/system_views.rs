@@ -3,7 +3,6 @@
 //! The views themselves, with their column names and types, are part of the initial data (facts/pg_class.tsv and
 //! others). The analyzer's tests check the definitions against that data.
 
-use crate::RelKind;
 use redoubt_version::{PerVersion, PostgresVersion};
 use rustc_hash::FxHashMap;
 
@@ -42,6 +41,7 @@ fn parse_view_definitions(source: &'static str) -> impl Iterator<Item = (&'stati
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::RelKind;
     use crate::rows::PgClass;
 
     #[test]

@@ -46,14 +46,7 @@ pub(super) fn copy_from(
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let target = CopyTarget::find(&scope, name, columns, LockMode::RowExclusive)?;
-    let is_fillable = match target.relation.kind {
-        RelKind::ForeignTable if options.freeze => check_may_freeze(&scope, &target),
-        RelKind::ForeignTable => {
-            scope.catalog().check_foreign_table_writable(&target.relation, "insert into")
-        }
-        _ => target.check_relkind_for_copy_from(),
-    };
-    if let Err(refusal) = is_fillable {
+    if let Err(refusal) = check_fillable(&scope, &target, &options) {
         // Enter COPY mode even so, or a script's inline data would be run as statements.
         if super::files::open_to_read(tx, copy)?.is_none() {
             client.copy_in(Format::Text, target.input_columns(&options)?.len())?;
@@ -519,4 +512,12 @@ fn truncate_for_context(text: &str) -> String {
         end -= 1;
     }
     format!("{}...", &text[..end])
+}
+
+fn check_fillable(scope: &StatementScope<'_>, target: &CopyTarget, options: &CopyOptions) -> PgResult<()> {
+    match target.relation.kind {
+        RelKind::ForeignTable if options.freeze => check_may_freeze(scope, target),
+        RelKind::ForeignTable => scope.catalog().check_foreign_table_writable(&target.relation, "insert into"),
+        _ => target.check_relkind_for_copy_from(),
+    }
 }

@@ -52,13 +52,13 @@ pub(super) fn analyze_table(
     }
     let began = std::time::Instant::now();
     let backend = &tx.session_info.backend;
-    let phase =
-        if relation.kind == RelKind::PartitionedTable { PHASE_SAMPLING_INHERITED } else { PHASE_SAMPLING };
+    let is_partitioned = relation.kind == RelKind::PartitionedTable;
+    let phase = if is_partitioned { PHASE_SAMPLING_INHERITED } else { PHASE_SAMPLING };
     let _shown =
         backend.start_progress(Command::Analyze, relation.oid, &[(ProgressParam::ANALYZE_PHASE, phase)]);
     let scope = StatementScope::current(tx)?;
     let columns = columns_to_analyze(tx, &relation, &target.attnums);
-    if relation.kind == RelKind::PartitionedTable {
+    if is_partitioned {
         if options.verbose {
             let place = format!("{}.{}", schema_name(&scope, &relation)?, relation.name);
             report_info(tx, format!("analyzing \"{place}\" inheritance tree"));
@@ -78,16 +78,8 @@ pub(super) fn analyze_table(
     if options.verbose {
         let place = format!("{}.{}", scope.open(relation.oid)?.schema, relation.name);
         report_info(tx, format!("analyzing \"{place}\""));
-        report_info(
-            tx,
-            format!(
-                "\"{}\": {} rows in sample, {:.0} estimated total rows in {} pages",
-                relation.name,
-                rows.rows.len(),
-                rows.table_rows,
-                rows.table_pages
-            ),
-        );
+        let total = format!("{:.0} estimated total rows in {} pages", rows.table_rows, rows.table_pages);
+        report_info(tx, format!("\"{}\": {} rows in sample, {total}", relation.name, rows.rows.len()));
     }
     backend.progress.set(ProgressParam::ANALYZE_PHASE, PHASE_COMPUTING_STATS);
     // An empty sample gives no column statistics.
