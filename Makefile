@@ -117,14 +117,12 @@ test-install:
 	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
 
 LAST_RELEASE := 8fe98e04
-# The releases of the other PREVIOUS_RELEASE_FORMATS in src/admin/upgrade.rs.
-EARLIER_RELEASES := d0082faa 0ded7d1c c1547efa
 .PHONY: test-upgrade
 test-upgrade: build
 	@tools/install-client
 	@tools/install-test-tools
-	for release in $(LAST_RELEASE) $(EARLIER_RELEASES); do old=$$(tools/build-release $$release); \
-	    REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --test-threads=1 releases:: last_release; done
+	old=$$(tools/build-release $(LAST_RELEASE)); \
+	    REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --test-threads=1 releases:: last_release
 
 advisories:
 	@tools/check-dependencies --fetch

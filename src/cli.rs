@@ -98,7 +98,7 @@ enum Command {
     #[command(hide = true)]
     Formats {
         /// Prints all formats that this binary is compatible with.
-        #[arg(long)]
+        #[arg(long, required = true)]
         all: bool,
     },
 }
@@ -176,7 +176,7 @@ fn dispatch(command: Command) -> Result<ExitCode> {
             output::print(&reference::completions(shell, &parsing::command_definition()))
         }
         Command::Generate(what) => reference::generate(&what, parsing::command_definition()),
-        Command::Formats { all } => output::print_line(upgrade::compatible_format_versions(all)),
+        Command::Formats { .. } => output::print_line(upgrade::compatible_format_versions()),
     };
     done.map(|()| ExitCode::SUCCESS)
 }

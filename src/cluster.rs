@@ -199,9 +199,7 @@ fn connect_via_router(
     };
     let (ours, theirs) = UnixStream::pair()?;
     link.send(&Request::Dial { instance, socket: socket.into() }, &[theirs.into()])?;
-    // A router of release 0.2.0 does not recognise `Dial`. It closes the link, or responds only to this `Status`
-    // request.
-    match link.send(&Request::Status, &[]).and_then(|()| link.receive()) {
+    match link.receive() {
         Ok((RouterMessage::Dialed { is_local: false }, _)) => Ok(Some(ours)),
         Ok((RouterMessage::Refused(reason), _)) => Err(io::Error::other(reason)),
         Err(error) if requests::is_timeout(&error) => Err(error),

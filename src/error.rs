@@ -53,7 +53,10 @@ pub(crate) enum Error {
     FailoverUnderWay,
     #[error("there is no reader to fail over to")]
     NoReaderToPromote,
-    #[error("the new binary has {installed}, and the cluster {running}; stop it to upgrade")]
+    #[error(
+        "the new binary has {installed}, and the cluster {running}; an upgrade under load works only from the \
+         previous release, so stop all members, and start them with the new binary"
+    )]
     IncompatibleFormats { installed: String, running: String },
     /// A standby may be missing commits of its primary, for the wrapped reason.
     #[error("{0}; --allow-data-loss promotes with the log received so far")]
@@ -124,7 +127,7 @@ pub(crate) enum ErrorClass {
 pub(crate) enum RemoteError {
     #[error("{message}")]
     Classified { class: ErrorClass, message: String },
-    /// An unclassified error. Release 0.2.0 sends all errors in this form.
+    /// An error of the class [`ErrorClass::Other`].
     #[error("{0}")]
     Other(String),
 }

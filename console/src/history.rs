@@ -58,12 +58,10 @@ pub struct HistorySyncMessage {
     known: Vec<(SampleSource, u64)>,
     /// The [`ActivitySample`]s, each encoded as JSON. The recipient skips any that it cannot parse.
     seconds: Vec<String>,
-    /// A digest of the sender's recent events. Release 0.5.0 does not send it.
-    #[serde(default)]
+    /// A digest of the sender's recent events. `None` stands for an instance that has not been heard from.
     events_digest: Option<u64>,
     /// All of the sender's recent events as JSON, if the recipient's digest of its own events differed from the
     /// sender's. Otherwise empty.
-    #[serde(default)]
     events: Vec<String>,
 }
 

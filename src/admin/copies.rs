@@ -2,7 +2,7 @@
 
 use crate::cluster::RequestRecipient;
 use crate::datadir::topology::Topology;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::instance::checks;
 use crate::instance::copies::{
     CompareProgress, ComparisonFindings, PageCopyRequest, PageReport, RepairOutcome, RepairSource,
@@ -81,13 +81,5 @@ fn request_in_batches<A: DeserializeOwned>(
 }
 
 fn send_request<A: DeserializeOwned>(dir: &Path, request: PageCopyRequest) -> Result<A> {
-    RequestRecipient::Checker.request(dir, &checks::Request::Copies(request), None).map_err(|error| {
-        // A server closes the connection without a response when it does not recognise the request.
-        if error.to_string().starts_with("the server did not answer") {
-            return Error::Unavailable(format!(
-                "{error}; a writer of release 0.5.0 or earlier cannot compare copies"
-            ));
-        }
-        error
-    })
+    RequestRecipient::Checker.request(dir, &checks::Request::Copies(request), None)
 }

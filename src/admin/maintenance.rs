@@ -132,7 +132,7 @@ fn check_can_restart(dir: &Path, instance: Option<u16>) -> Result<()> {
         instance.map(|_| DRY_RUN_TIMEOUT),
     ) {
         Err(error @ Error::NoResponse(_)) if instance.is_none() => Err(error),
-        // A server of an earlier release does not respond to this request.
+        // The machine is out of reach, or its server has just stopped.
         Err(error) if error.class() == ErrorClass::Unavailable => {
             tracing::warn!(%error, "could not verify that the server can restart");
             Ok(())

@@ -72,7 +72,7 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
     if servers.is_empty() {
         return Err("only storage nodes run here, and they read their settings when they start".into());
     }
-    // The signal would kill a server of release 0.5.0 or earlier that is still starting.
+    // A server that is still starting keeps the signal for later, and could not confirm the reload.
     while !servers.iter().all(|server| server.has_handler_for(Signal::HUP)) {
         if begun.elapsed() > limit {
             return Err(Error::Unavailable(

@@ -42,7 +42,7 @@ pub(crate) struct UpgradeReport {
 /// A progress event of an upgrade. Each carries the name of a member.
 pub(crate) enum UpgradeEvent<'a> {
     Upgraded(&'a str),
-    /// How many of the member's sessions were moved. `None` for members of release 0.4.0, which do not count them.
+    /// How many of the member's sessions were moved. `None` if the metadata store lost the count.
     SessionsMoved(&'a str, Option<HandoverReport>),
 }
 
@@ -51,24 +51,12 @@ struct RollingUpgrade<'a> {
     on_event: &'a dyn Fn(UpgradeEvent<'_>) -> Result<()>,
 }
 
-/// The format and protocol versions of releases 0.3.0 to 0.6.0. This binary can upgrade clusters of those releases one
-/// member at a time.
-const PREVIOUS_RELEASE_FORMATS: [&str; 4] = [
-    "directory 4, catalog 3, storage protocol 3, instance protocol 3",
-    "directory 5, catalog 4, storage protocol 3, instance protocol 3",
-    "directory 6, catalog 5, storage protocol 3, instance protocol 3",
-    "directory 7, catalog 6, storage protocol 3, instance protocol 3",
-];
+/// The format and protocol versions of release 0.6.0, the only other release beside which this binary can run.
+const PREVIOUS_RELEASE_FORMATS: &str = "directory 7, catalog 6, storage protocol 3, instance protocol 3";
 
-/// Returns the format and protocol versions of the clusters that this binary can join, one set per line. If `all` is
-/// false, returns only the versions of release 0.3.0. That release asks without `--all`, and expects exactly its own
-/// versions.
-pub(crate) fn compatible_format_versions(all: bool) -> String {
-    if all {
-        format!("{}\n{}", current_format_versions(), PREVIOUS_RELEASE_FORMATS.join("\n"))
-    } else {
-        PREVIOUS_RELEASE_FORMATS[0].into()
-    }
+/// Returns the format and protocol versions of the clusters that this binary can join, one set per line.
+pub(crate) fn compatible_format_versions() -> String {
+    format!("{}\n{PREVIOUS_RELEASE_FORMATS}", current_format_versions())
 }
 
 /// Returns the format and protocol versions that this binary writes.
@@ -87,6 +75,19 @@ pub(crate) fn check_installed_binary() -> Result<String> {
     dry_run::run().map(|()| version)
 }
 
+/// Fails if the installed binary cannot run beside the members, so that the upgrade needs a stop. A standby makes this
+/// check itself.
+pub(crate) fn check_needs_no_stop(dir: &Path) -> Result<()> {
+    let directory = DataDirectory::read(dir)?;
+    if directory.is_standby() {
+        return Ok(());
+    }
+    let owner = fetch_supervisor_info(dir, None)?;
+    // On another machine the binary may have a different path.
+    let binary = if directory.as_cluster_member().is_some() { program::binary_path()? } else { owner.binary };
+    check_binary_compatible(&binary, &owner.formats).map(drop)
+}
+
 /// Upgrades the storage nodes, then the readers, then the writer. Each member is upgraded before its supervisor. Stops
 /// at the first member that does not come back. Members complete a requested restart on their own, so this command can
 /// be killed at any point and repeated.
@@ -97,13 +98,7 @@ pub(crate) fn run(dir: &Path, on_event: &dyn Fn(UpgradeEvent<'_>) -> Result<()>)
             .upgrade_standby()
             .map(|version| UpgradeReport { version, unresponsive_instances: Vec::new() });
     }
-    let owner = fetch_supervisor_info(dir, None)?;
-    // A supervisor of release 0.2.0 cannot check its binary. On another machine the binary may have a different path.
     let is_machine = directory.as_cluster_member().is_some();
-    check_binary_compatible(
-        &if is_machine { program::binary_path()? } else { owner.binary },
-        &owner.formats,
-    )?;
     let version = installed_version(dir, None)?;
     if matches!(directory.topology(), Topology::Embedded) {
         return upgrade
@@ -148,8 +143,7 @@ fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
 }
 
 fn check_binary_compatible(binary: &Path, running: &str) -> Result<String> {
-    let formats = run_and_capture_output(binary, "formats --all")
-        .or_else(|_| run_and_capture_output(binary, "formats"))?;
+    let formats = run_and_capture_output(binary, "formats --all")?;
     if formats.lines().all(|formats| formats != running) {
         let installed = formats.lines().next().unwrap_or_default().into();
         return Err(Error::IncompatibleFormats { installed, running: running.into() });

@@ -127,6 +127,7 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Request { encoded } => output::print_line(console::handle_encoded_request(&encoded)?),
         Command::Promote(arguments) => restore::promote(arguments),
         Command::Upgrade { directory } => {
+            upgrade::check_needs_no_stop(&directory)?;
             let changed = crate::datadir::access_rules::lines_with_changed_meaning(&directory);
             changed.iter().try_for_each(|line| output::print_line(format!("warning: {line}")))?;
             let upgrade::UpgradeReport { version, unresponsive_instances } =

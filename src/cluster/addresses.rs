@@ -94,8 +94,6 @@ impl ClientEndpoint {
                 settings,
             )?);
         }
-        // This comes last, because a router of release 0.5.0 hands over its waiting clients by the index of their
-        // address.
         if let Some(console) = web::writer_console_address(settings)? {
             if (port..=last).contains(&console.port()) {
                 return Err(format!(

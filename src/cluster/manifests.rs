@@ -61,7 +61,7 @@ pub(super) fn take_handover_manifest(dir: &Path, state: &Arc<InstanceState>, rol
 }
 
 /// Waits until the instance `next` has resumed the sessions handed over to it, and returns its report on the handover.
-/// Returns `None` if `next` or its predecessor runs release 0.4.0.
+/// Returns `None` if `next` has taken no manifest, or has stopped.
 pub(crate) fn wait_for_report(dir: &Path, next: &Member) -> Option<HandoverReport> {
     let (store, begun) = (metadata::open(dir).ok()?, Instant::now());
     while begun.elapsed() < REPORT_TIMEOUT {

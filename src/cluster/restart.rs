@@ -101,7 +101,7 @@ impl HandoverFiles {
 struct ClientHandover {
     listeners: Vec<HandoverFileIndex>,
     sessions: Vec<(HandoverFileIndex, SecretBytes)>,
-    manifest: Option<HandoverManifest>,
+    manifest: HandoverManifest,
 }
 
 /// Re-executes a server without a router, keeping its listeners and sessions. Returns only on failure.
@@ -112,7 +112,7 @@ pub(crate) fn re_exec_with_clients(
     let mut files = HandoverFiles::default();
     let sessions = sessions.into_iter().map(|(socket, session)| (files.add(socket), session)).collect();
     let listeners = files.add_all(listeners);
-    files.re_exec(ClientHandover { listeners, sessions, manifest: Some(manifest) })
+    files.re_exec(ClientHandover { listeners, sessions, manifest })
 }
 
 /// Receives the listeners and sessions passed by [`re_exec_with_clients`]. Must be called before any port is bound.
@@ -123,8 +123,11 @@ pub(crate) fn inherit_listeners_and_sessions(home: &Path) -> Result<InheritedSes
     };
     Listeners::inherit_sockets(files.take_all(&listeners)?);
     let sessions = sessions.into_iter().map(|(socket, session)| Ok((files.take(&socket)?, session)));
-    let inherited =
-        InheritedSessions { sessions: sessions.collect::<Result<_>>()?, manifest, report: Arc::default() };
+    let inherited = InheritedSessions {
+        sessions: sessions.collect::<Result<_>>()?,
+        manifest: Some(manifest),
+        report: Arc::default(),
+    };
     let report = inherited.report.clone();
     if let Err(error) = requests::serve(home, SESSION_REPORT_SOCKET, move |(), call: RequestConnection| {
         call.respond(Ok(report.wait()))
@@ -157,8 +160,8 @@ impl SessionsAwaitingResume {
     }
 }
 
-/// Fetches a restarted server's report on which sessions survived the restart. Returns `None` if it restarted from
-/// release 0.4.0.
+/// Fetches a restarted server's report on which sessions survived the restart. Returns `None` if it does not
+/// respond.
 pub(crate) fn fetch_handover_report(home: &Path) -> Option<HandoverReport> {
     RequestConnection::open(home, SESSION_REPORT_SOCKET).ok()?.request(&(), None).ok()?
 }

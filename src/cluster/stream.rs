@@ -16,7 +16,7 @@ pub(super) enum WriterToReaderMessage {
         outcomes: TxnOutcomes,
         tails: Vec<u64>,
         /// The ID of the log history, within which an LSN always refers to the same record. See
-        /// [`crate::instance::caches::WriterCacheInfoSource::lineage_id`]. Release 0.4.0 does not send it.
+        /// [`crate::instance::caches::WriterCacheInfoSource::lineage_id`].
         lineage: Option<u64>,
     },
     /// Carries the final log records that previous writers did not send to this reader before they stopped. It includes
@@ -46,8 +46,7 @@ pub(super) enum ReaderToWriterMessage {
     /// The reader's first message. `applied` is the LSN up to which it has replayed earlier writers' log, if any.
     Hello {
         applied: Option<u64>,
-        /// The latest catalog version that the reader's binary supports. Release 0.3.0 does not send it.
-        #[serde(default)]
+        /// The latest catalog version that the reader's binary supports.
         catalog_version: u64,
     },
     Report {
@@ -62,7 +61,6 @@ pub(super) enum ReaderToWriterMessage {
         snapshot: u64,
         xmin: u64,
         /// Whether the reader requests the list of the writer's cached pages, [`WriterToReaderMessage::Pages`].
-        #[serde(default)]
         wants_pages: bool,
         /// If set, the reader requests the list of pages changed after this LSN, [`WriterToReaderMessage::Changes`].
         wants_changes: Option<u64>,

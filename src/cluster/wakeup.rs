@@ -44,7 +44,7 @@ impl KeepAwakeGuard {
 }
 
 /// Asks the router to resume a paused cluster, and returns whether it is still resuming. Sends `Status` after `Wake` to
-/// be sure of a response: `Wake` gets none if there is nothing to wait for, or from a router of an earlier release.
+/// be sure of a response: `Wake` gets none if there is nothing to wait for.
 fn wake_cluster_and_check_if_resuming(link: &RouterLink) -> io::Result<bool> {
     [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
     match link.receive::<RouterMessage>()?.0 {

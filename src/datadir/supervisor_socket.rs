@@ -29,7 +29,8 @@ pub(crate) enum Request {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct SupervisorInfo {
     pub(crate) pid: u32,
-    /// The supervisor's run ID. See [`crate::program::run_id`].
+    /// The supervisor's run ID. See [`crate::program::run_id`]. The default lets `ctl upgrade` tell any release that
+    /// it needs a stop.
     #[serde(default)]
     pub(crate) run: u64,
     /// The path of the binary that members are started from.

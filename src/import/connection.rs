@@ -175,8 +175,7 @@ impl Connection {
         self.major_version() >= behavior.since()
     }
 
-    /// Returns whether the server's subscriptions record their errors and accept settings. PostgreSQL and older Redoubt
-    /// releases support neither.
+    /// Returns whether the server's subscriptions record their errors and accept settings. PostgreSQL's do neither.
     pub(super) fn has_subscription_error_reporting(&mut self) -> Result<bool> {
         self.is_true("to_regproc('pg_catalog.redoubt_subscription_errors') IS NOT NULL")
     }

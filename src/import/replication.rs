@@ -167,11 +167,6 @@ impl Import<'_> {
     pub(super) fn set_apply_worker_settings(&mut self, is_wanted: bool) -> Result<()> {
         const SUBSCRIPTION_SETTINGS_GUC: &str = "redoubt.subscription_settings";
         if !self.target.has_subscription_error_reporting()? {
-            if is_wanted {
-                tracing::warn!(
-                    "the cluster is of an older release, and applies changes without the database's search path"
-                );
-            }
             return Ok(());
         }
         let [database, present] = self.target.query_row(&format!(

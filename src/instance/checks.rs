@@ -31,10 +31,9 @@ pub(crate) enum Request {
     Poll {
         id: u64,
     },
-    /// Requests the names of the settings in the current files that need a restart. Releases before 0.6.0 do not
-    /// respond.
+    /// Requests the names of the settings in the current files that need a restart.
     PendingRestart,
-    /// A request to compare or repair the storage nodes' copies of pages. Releases before 0.6.0 do not respond.
+    /// A request to compare or repair the storage nodes' copies of pages.
     Copies(copies::PageCopyRequest),
 }
 

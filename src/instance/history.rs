@@ -174,7 +174,7 @@ impl HistoryPersister {
     fn run_once(&mut self, is_last: bool) {
         let Some(instance) = self.instance.upgrade() else { return };
         if instance.settings().bool(Parameter::InHotStandby) {
-            // Ignore failures: there may be no writer, or one without a console or of an earlier release.
+            // Ignore failures: there may be no writer, or one without a console.
             let _tried_again = self.exchange_history_with_writer();
             return;
         }

@@ -1,6 +1,6 @@
 //! The status reports of cluster members. The field names are those in the output of `redoubt ctl status --json`.
 //!
-//! During an upgrade a report may come from an older release, so any new field needs a default.
+//! During an upgrade a report may come from the previous release, so any new field needs a default.
 
 use crate::instance::health::FaultTolerance;
 use redoubt_client::{ChangeStep, Volume};

@@ -180,7 +180,7 @@ impl Handover {
             (take(&mut *self.detached_connections.lock()), take(&mut *self.failure_reasons.lock()));
         left.sort_by_key(|(_, luggage)| (!luggage.session.is_listening(), !luggage.session.holds_locks()));
         let number = RandomState::new().hash_one(());
-        let listeners = Some(left.iter().filter(|(_, luggage)| luggage.session.is_listening()).count());
+        let listeners = left.iter().filter(|(_, luggage)| luggage.session.is_listening()).count();
         let mut manifest = HandoverManifest {
             number,
             sessions: left.len(),

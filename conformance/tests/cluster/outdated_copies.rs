@@ -1,8 +1,7 @@
 //! Tests copies of a page that are intact but differ: `ctl check` and the scrub find them, and only `ctl repair`
 //! changes them.
 //!
-//! Release 0.4.0 can produce such copies on its own. Tests that do not use that release write the differing copies into
-//! the page stores of a stopped cluster.
+//! Releases up to 0.4.0 could leave such copies. The tests write them into the page stores of a stopped cluster.
 
 use crate::releases::{last_release_binary, storage_format};
 use crate::wait;
@@ -379,7 +378,7 @@ fn the_scrub_reports_a_difference_without_repairing_it() {
 }
 
 #[test]
-fn nodes_of_the_last_release_are_reported_and_keep_serving() {
+fn nodes_of_the_last_release_are_compared_and_keep_serving() {
     let Some(old) = last_release_binary() else { return };
     let home = DataDir::new(false);
     assert_eq!(home.start_binary(&old).stop(), Some(0));
@@ -390,79 +389,8 @@ fn nodes_of_the_last_release_are_reported_and_keep_serving() {
     fs::write(home.dir.join("REDOUBT_VERSION"), format!("{} processes\n", storage_format(&old)))
         .expect("written");
     let _node = home.restart_node(&old, 3);
-    // Release 0.6.0, which has format 7, was the first to compare copies.
-    if storage_format(&old).parse::<u32>().expect("a number") >= 7 {
-        assert!(!home.run_ctl("check --copies", 0).contains("NOT COMPARED"));
-    } else {
-        for (words, exit_code) in [("check --copies", 1), ("check", 0)] {
-            home.assert_ctl_output(
-                words,
-                exit_code,
-                "NOT COMPARED: node 3: it runs release 0.5.0 or earlier",
-            );
-        }
-    }
+    assert!(!home.run_ctl("check --copies", 0).contains("NOT COMPARED"));
     home.kill_node(1);
     home.kill_node(5);
     assert_eq!(server.psql("CREATE TABLE t AS SELECT 1; TABLE t").lines().last(), Some("1"));
-}
-
-/// Checks the repair of pages that the last release damaged. A node of release 0.4.0 that catches up by state transfer
-/// drops the records that only its own log contains.
-#[test]
-fn pages_damaged_by_the_last_release_are_repaired() {
-    const LOAD_SQL: &str = "INSERT INTO filler SELECT string_agg(gen_random_uuid()::text, '')
-        FROM generate_series(1, 40) g, generate_series(1, 8000) h GROUP BY h";
-    // Release 0.4.0 uses format 5.
-    let Some(old) = last_release_binary().filter(|old| storage_format(old) == "5") else { return };
-    let home = DataDir::new(false);
-    let server = home.start_binary(&old);
-    let mut loads = 0;
-    let mut go_round = |nodes: [usize; 2]| {
-        let goals = nodes.map(|node| (node, home.node_counter(node, "chunks_recycled") + 4));
-        while goals.iter().any(|(node, goal)| home.node_counter(*node, "chunks_recycled") < *goal) {
-            server.psql(LOAD_SQL);
-            loads += 1;
-        }
-    };
-    let insert = |row: &str| {
-        server.psql(&format!("INSERT INTO outdated VALUES ('{row}'); INSERT INTO diverged VALUES ('{row}')"))
-    };
-    server
-        .psql("CREATE TABLE outdated (v text); CREATE TABLE diverged (v text); CREATE TABLE filler (v text)");
-    insert("first");
-    go_round([1, 3]);
-    insert("second");
-    wait("node 1 has the records", || members::is_caught_up(&members::cluster_status(&home.dir), 1));
-    home.kill_node(1);
-    go_round([3, 5]);
-    let mut revived = vec![home.restart_node(&old, 1)];
-    assert!(home.node_counter(1, "peer_images") > 0);
-    go_round([1, 3]);
-
-    home.kill_node(3);
-    home.kill_node(5);
-    server.psql("INSERT INTO diverged VALUES ('third')");
-    assert_eq!(table_contents(&server, "diverged"), "first third", "the release has lost a row");
-    revived.extend([3, 5].map(|node| home.restart_node(&old, node)));
-    assert_eq!(server.stop(), Some(0));
-    drop(revived);
-
-    let server = home.start();
-    let document = home.run_ctl_json("repair", EXIT_DAMAGED);
-    assert_eq!(field_of_each_copy(page_report(&document, "outdated"), "items"), [1, 2, 2]);
-    let diverged = page_report(&document, "diverged");
-    let lsns = field_of_each_copy(diverged, "lsn");
-    assert!(diverged["verdict"] == "diverged" && lsns[0] > lsns[1], "{diverged:#}");
-    home.assert_ctl_output("repair --keep 3 --all", 1, "its copies have diverged");
-    for page in home.run_ctl_json("repair", EXIT_DAMAGED)["pages"].as_array().expect("pages") {
-        home.assert_ctl_output(&format!("repair --keep 3 --page {}", page["page"]), 0, "1 repaired");
-    }
-    assert_eq!(server.stop(), Some(0));
-    let server = home.start();
-    home.assert_ctl_output("check --copies", 0, ", 0 differ");
-    home.kill_node(3);
-    home.kill_node(5);
-    assert_eq!(["outdated", "diverged"].map(|table| table_contents(&server, table)), ["first second"; 2]);
-    assert_eq!(server.psql("SELECT count(*) FROM filler"), (loads * 8000).to_string());
 }

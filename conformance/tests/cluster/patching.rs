@@ -237,8 +237,7 @@ fn an_advisory_lock_survives_a_switchover_whose_new_writer_dies() {
 }
 
 /// Checks that a list of sessions left over from a switchover (the session manifest) does not affect a later writer.
-/// The new writer normally consumes the list. It is left over if that writer runs release 0.4.0, or if the metadata
-/// store fails at that moment.
+/// The new writer normally consumes the list. It is left over if the metadata store fails at that moment.
 #[test]
 fn an_unconsumed_session_manifest_does_not_affect_a_later_writer() {
     let cluster =

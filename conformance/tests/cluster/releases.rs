@@ -1,5 +1,5 @@
 //! Tests that a cluster of the last release keeps serving while its members are upgraded. `make test-upgrade` runs
-//! these tests with that release and the two before it.
+//! these tests.
 
 use crate::maintenance::{install_binary, process_runs_binary, upgrade_under_load};
 use crate::network::command_output;
@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A hash-partitioned table whose keys hash differently from format 5 on.
+/// A hash-partitioned table, whose keys must hash alike in both releases.
 const CREATE_DOCUMENTS_SQL: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
     CREATE TABLE d0 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 0);
     CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
@@ -38,8 +38,7 @@ pub fn last_release_binary() -> Option<PathBuf> {
 
 /// Returns the data directory format that a binary writes.
 pub fn storage_format(binary: &Path) -> String {
-    let ask = |words: &[&str]| command_output(Command::new(binary).args(words));
-    let formats = ask(&["formats", "--all"]).or_else(|_| ask(&["formats"])).expect("its formats");
+    let formats = command_output(Command::new(binary).args(["formats", "--all"])).expect("its formats");
     formats.split([' ', ',']).nth(1).expect("a number").into()
 }
 
@@ -104,6 +103,16 @@ fn every_process_layout_upgrades_from_the_last_release_under_load() {
 }
 
 #[test]
+fn only_the_previous_release_can_run_beside_this_one() {
+    let formats =
+        |binary: &Path| command_output(Command::new(binary).args(["formats", "--all"])).expect("its formats");
+    let accepted = formats(&redoubt_binary());
+    assert_eq!(accepted.lines().count(), 2, "{accepted}");
+    let Some(old) = last_release_binary() else { return };
+    assert_eq!(accepted.lines().last(), formats(&old).lines().next());
+}
+
+#[test]
 fn sessions_survive_an_upgrade_from_the_last_release() {
     let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
@@ -125,12 +134,7 @@ fn sessions_survive_an_upgrade_from_the_last_release() {
         "1\n1\n2MB\nx\n1h",
     );
     session.run("NOTIFY news");
-    // Releases before 0.5.0, which has format 6, do not announce their sessions. Their listeners are closed.
-    let is_announced = storage_format(&old).parse::<u32>().expect("a number") >= 6;
-    assert_eq!(
-        listener.raw.receive().map(|message| message.kind),
-        Some(if is_announced { b'A' } else { b'E' })
-    );
+    assert_eq!(listener.raw.receive().map(|message| message.kind), Some(b'A'));
     fs::remove_file(&binary).expect("removed");
 }
 

@@ -232,8 +232,7 @@ fn new_writer_saves_the_previous_writers_events_exactly_once() {
             (history_with_events("a", &memory), history_with_events("b", &memory));
         of_writer.record(1, EventKind::Restart, EventLevel::Info, "first", "");
         of_reader.record(2, EventKind::Restart, EventLevel::Info, "second", "");
-        // Release 0.5.0 sends only these fields.
-        let mut answer: HistorySyncMessage = serde_json::from_str(r#"{"known": [], "seconds": []}"#).unwrap();
+        let mut answer = HistorySyncMessage::default();
         for sent in [(0, 1), (2, 0), (0, 0)] {
             let news = reader.build_update(&answer);
             writer.merge_update(&news, START_S);

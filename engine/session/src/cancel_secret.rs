@@ -3,8 +3,7 @@
 use redoubt_error::{PgError, PgResult};
 use serde::{Deserialize, Serialize};
 
-/// The secret key in `BackendKeyData`. Between cluster members a short key is serialized as a plain number, for
-/// compatibility with earlier releases.
+/// The secret key in `BackendKeyData`. Between cluster members a short key is serialized as a plain number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum CancelSecret {

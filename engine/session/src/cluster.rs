@@ -87,7 +87,7 @@ pub struct Member {
     /// The next time at which a scheduled `pg_cron` job needs a writer to be running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_job_us: Option<i64>,
-    /// CPU usage; see [`cpu_percent`]. Earlier releases do not report it.
+    /// CPU usage; see [`cpu_percent`].
     pub cpu_percent: Option<f32>,
     /// When the instance reported this state.
     pub at_us: i64,

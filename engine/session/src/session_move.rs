@@ -5,7 +5,7 @@
 //! destructured by a pattern without `..`, in its `export_for_move` or `check_may_move`. A new field does not compile
 //! until it is handled in one of these ways:
 //!
-//! 1. It is exported. Its serialized form needs a default, because earlier releases do not send it.
+//! 1. It is exported. Its serialized form needs a default, because the previous release does not send it.
 //! 2. It prevents the move, and the session is closed with a reason for the operator. `docs/cluster.md` lists those
 //!    reasons.
 //! 3. It is ignored, with a comment that explains why no client can notice: it is a cache, it ends with a transaction,
@@ -39,17 +39,6 @@ pub struct MovedSession {
     #[serde(flatten)]
     login: MovedLogin,
     cancel_key: (i32, CancelSecret),
-    /// Each setting's name and value, and whether it came from SET. Used only if `details` is absent, which happens
-    /// when the session comes from an earlier release. The same goes for `defaults` and `custom_names`.
-    settings: Vec<(String, String, bool)>,
-    /// The default values of the Redoubt and extension parameters that the session has not set, in the same form as
-    /// `settings`. They are kept apart from `settings` because another release may not know these parameters.
-    #[serde(default)]
-    defaults: Vec<(String, String, bool)>,
-    /// The names of the custom parameters among `settings`. The next instance must know them, because any user could
-    /// set them here, whereas a library there may define parameters with the same names.
-    #[serde(default)]
-    custom_names: Vec<String>,
     session_user: String,
     role: String,
     statements: Vec<MovedStatement>,
@@ -57,16 +46,13 @@ pub struct MovedSession {
     /// Each sequence's OID, relation file number and `currval`.
     sequences: Vec<(Oid, u32, i64)>,
     last_sequence: Option<Oid>,
-    #[serde(default)]
     has_loaded_auto_explain: bool,
-    #[serde(default)]
     name: String,
-    #[serde(default)]
     advisory_locks: Vec<MovedLock>,
-    details: Option<MovedSessionDetails>,
+    details: MovedSessionDetails,
 }
 
-/// Additional state of a session that moves to another instance. Release 0.5.0 and earlier do not send it.
+/// The parts of a moving session that other modules export and restore.
 #[derive(Serialize, Deserialize)]
 struct MovedSessionDetails {
     settings: MovedSettings,
@@ -150,7 +136,6 @@ impl Session {
         let statements =
             self.export_statements().map_err(|_| "its prepared statements could not be checked")?;
         let settings = self.settings.borrow().export_for_move();
-        let (values, custom_names) = settings.to_legacy_form();
         let (cancel_key, activity) = self.registration.export_for_move();
         let (used, last_sequence) = self.sequences.borrow().export_for_session_move();
         let (mut sequences, mut cached_values) = (Vec::new(), Vec::new());
@@ -180,9 +165,6 @@ impl Session {
         Ok(MovedSession {
             login: MovedLogin::export_for_move(&self.info, &self.startup_parameters),
             cancel_key,
-            settings: values,
-            defaults: Vec::new(),
-            custom_names,
             session_user: self.settings.text(Parameter::SessionAuthorization).to_owned(),
             role: self.settings.text(Parameter::Role).to_owned(),
             statements,
@@ -192,14 +174,7 @@ impl Session {
             has_loaded_auto_explain: self.state.libraries.has_loaded_auto_explain.get(),
             name: self.display_name(),
             advisory_locks: Vec::new(),
-            details: Some(MovedSessionDetails {
-                settings,
-                state,
-                routines,
-                activity,
-                log_lines,
-                cached_values,
-            }),
+            details: MovedSessionDetails { settings, state, routines, activity, log_lines, cached_values },
         })
     }
 
@@ -268,9 +243,6 @@ impl Session {
         let MovedSession {
             login,
             cancel_key,
-            settings,
-            mut defaults,
-            custom_names,
             session_user,
             role,
             statements,
@@ -282,37 +254,25 @@ impl Session {
             advisory_locks,
             details,
         } = moved;
-        let mut session = Session::start_client_or_worker(
-            instance,
-            login.to_session_start(details.is_some()),
-            false,
-            Some(cancel_key),
-        )?;
-        // Release 0.4.0 sends no manifest, without which the next instance does not avoid the process ids in use.
-        if details.is_some() && session.process_id() != cancel_key.0 {
+        let mut session =
+            Session::start_client_or_worker(instance, login.to_session_start(), false, Some(cancel_key))?;
+        if session.process_id() != cancel_key.0 {
             return Err(PgError::unsupported("moving a session whose process ID is in use"));
         }
         // The client has already received the notices from its login.
         session.notices = Default::default();
         let superuser = session.info.is_login_superuser;
-        if let Some(details) = &details {
-            session.settings.get_mut().restore_after_session_move(
-                &details.settings,
-                &instance.settings(),
-                superuser,
-            )?;
-        } else {
-            defaults.retain(|(name, ..)| session.settings.show(name).is_ok());
-            defaults.extend(settings);
-            session.settings.get_mut().restore_from_legacy_form(&defaults, &custom_names, superuser)?;
-        }
+        session.settings.get_mut().restore_after_session_move(
+            &details.settings,
+            &instance.settings(),
+            superuser,
+        )?;
         session.apply_timeouts();
         // The session's default isolation level may wait for other transactions, and a reader may reject it.
         session.tx().start_transaction("read committed")?;
-        if let Some(login_role) = details.as_ref().map(|details| details.settings.login_role.as_str()) {
-            session.tx().authorize_role_change(Parameter::Role, Some(login_role))?;
-            session.settings.set_internal(Parameter::Role, login_role);
-        }
+        let login_role = details.settings.login_role.as_str();
+        session.tx().authorize_role_change(Parameter::Role, Some(login_role))?;
+        session.settings.set_internal(Parameter::Role, login_role);
         session.tx().set_session_authorization(Some(&session_user), false)?;
         session.tx().set_role(Some(&role), false)?;
         login.check_same_identity(&session.info)?;
@@ -323,9 +283,7 @@ impl Session {
         }
         session.sequences.get_mut().last_used_sequence = last_sequence;
         session.state.libraries.has_loaded_auto_explain.set(has_loaded_auto_explain);
-        if let Some(details) = details {
-            session.restore_moved_details(details);
-        }
+        session.restore_moved_details(details);
         session.report_resumed();
         session.reacquire_advisory_locks(&advisory_locks)?;
         session.restore_channels(&channels);

@@ -47,8 +47,7 @@ impl Manifests<'_> {
     }
 
     /// Returns a one-off pod that verifies that the server image can be pulled and run, and reports the image's data
-    /// formats. It runs `redoubt formats --all`, because without `--all` the server prints only the formats of release
-    /// 0.3.0.
+    /// formats.
     pub fn image_check_task(&self) -> Value {
         let script = "redoubt formats --all >/dev/termination-log";
         self.task_pod("image", self.base_pod(MemberKind::Instance, &["sh", "-c", script]))
@@ -150,7 +149,6 @@ impl Manifests<'_> {
             json!(ports.map(|(name, port)| json!({ "name": name, "containerPort": port })));
         let hand_over = ["redoubt", "ctl", "failover", "-D", DATA_DIRECTORY, "--if-writer"];
         instance.container["lifecycle"] = json!({ "preStop": { "exec": { "command": hand_over } } });
-        // This is an environment variable because release 0.4.0 would reject the command-line option.
         instance.add_env_var("REDOUBT_DRAIN_SECONDS", json!({ "value": DRAIN_SECONDS.to_string() }));
         instance.pod_json["terminationGracePeriodSeconds"] = json!(INSTANCE_GRACE_SECONDS);
         // There is no liveness probe, because the router replaces an instance that hangs.

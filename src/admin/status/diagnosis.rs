@@ -331,9 +331,8 @@ impl DiagnosisBuilder {
         if mode == TopologyKind::Processes && !are_instances_known {
             // A manually started writer would fence the router's writer.
             remedy += &match crate::cluster::fetch_members(&self.dir) {
-                Ok(Some(_)) => ". A server of an earlier release may only be paused: connect to it".into(),
                 Ok(None) => format!(". If it was stopped: {}", format_command("writer", &self.dir)),
-                Err(_) => String::new(),
+                Ok(Some(_)) | Err(_) => String::new(),
             };
         }
         self.add_problem(ClusterHealth::Unavailable, problem, remedy);

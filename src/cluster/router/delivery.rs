@@ -39,9 +39,9 @@ pub(super) enum RouterCall {
     Client {
         run: u64,
         ends: Option<ConnectionAddresses>,
-        /// The ID of the calling router. Release 0.4.0 does not send it.
-        router: Option<u16>,
-        /// Whether the client runs as the calling router's user or as root. Releases up to 0.6.0 do not send it.
+        /// The ID of the calling router.
+        router: u16,
+        /// Whether the client runs as the calling router's user or as root. Release 0.6.0 does not send it.
         #[serde(default)]
         is_owner: bool,
     },
@@ -103,7 +103,11 @@ impl Router {
             RouterCall::Warm(run) => self.send_to(run, &RouterMessage::Warm, files),
             RouterCall::Client { run, ends, router, is_owner } => {
                 self.is_instance_serving(run)
-                    && self.send_to(run, &RouterMessage::Client { ends, router, is_owner }, files)
+                    && self.send_to(
+                        run,
+                        &RouterMessage::Client { ends, router: Some(router), is_owner },
+                        files,
+                    )
             }
             RouterCall::Cancel { run, pid, secret } => {
                 self.send_to(run, &RouterMessage::Cancel { pid, secret }, &[])
@@ -221,7 +225,7 @@ impl Router {
                 let is_owner = is_new && peers.is_client_the_owner(&files[0]);
                 let on_failure = FailureNoticeRecipient::Client { address: at, since_ms: waiting_since_ms };
                 let parcel = OutgoingCall {
-                    call: RouterCall::Client { run: to.run, ends, router: Some(self.id), is_owner },
+                    call: RouterCall::Client { run: to.run, ends, router: self.id, is_owner },
                     files,
                     failure_recipient: on_failure,
                 };

@@ -40,7 +40,6 @@ pub(crate) struct RouterHandoverState {
     evicted: VecDeque<u64>,
     keepalive: [u32; 4],
     wanted: Option<BTreeSet<u16>>,
-    #[serde(default)]
     next_job_us: Option<i64>,
 }
 

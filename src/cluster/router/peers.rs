@@ -45,8 +45,7 @@ const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long this router keeps a proxied connection that another router has suspended for its restart.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The response that rejects a call which reached no instance. Release 0.4.0 cannot parse this response, and so also
-/// treats it as a rejection.
+/// The response that rejects a call which reached no instance.
 const REJECTION_RESPONSE: bool = false;
 
 type Connection = tokio_rustls::TlsStream<TcpStream>;

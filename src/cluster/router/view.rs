@@ -33,8 +33,7 @@ pub(super) struct RouterGossipMessage {
     /// The readers that were evicted by the writer on the sending router's machine. Each is identified by its run ID,
     /// which it chooses anew at each start.
     evicted: Vec<u64>,
-    /// Whether the sender's machine is about to stop. Release 0.4.0 does not send this.
-    #[serde(default)]
+    /// Whether the sender's machine is about to stop.
     is_draining: bool,
 }
 

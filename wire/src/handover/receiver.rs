@@ -39,14 +39,14 @@ pub struct HandoverManifest {
     /// The number of sessions that are being handed over.
     pub(super) sessions: usize,
     pub(super) lock_holders: usize,
-    /// How many of the sessions LISTEN on a channel. Release 0.5.0 does not send this.
-    pub(super) listeners: Option<usize>,
+    /// How many of the sessions LISTEN on a channel.
+    pub(super) listeners: usize,
     pub(super) report: HandoverReport,
 }
 
 impl HandoverManifest {
     fn has_listening_sessions(&self) -> bool {
-        self.listeners.unwrap_or(self.sessions) > 0
+        self.listeners > 0
     }
 }
 
@@ -131,7 +131,7 @@ impl HandoverReceiver {
         if holds_locks && manifest.lock_holders == 0 {
             instance.thaw_advisory_locks();
         }
-        manifest.listeners = manifest.listeners.map(|count| count.saturating_sub(usize::from(listens)));
+        manifest.listeners -= usize::from(listens);
         if !manifest.has_listening_sessions() {
             instance.stop_retaining_notifications();
         }

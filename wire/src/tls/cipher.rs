@@ -157,8 +157,6 @@ mod tests {
     use rustls::crypto::ring::ALL_CIPHER_SUITES;
 
     /// Tests that every cipher suite that rustls can negotiate is supported here, and produces the same records.
-    /// Release 0.5.0 encrypted with rustls, so a session handed over from that release must continue with the same
-    /// nonces.
     #[test]
     fn every_rustls_suite_is_supported_and_produces_the_same_records() {
         let (key, iv, sequence) = ([7; 32], *b"twelve bytes", 0x0102_0304_0506);

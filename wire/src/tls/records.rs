@@ -37,8 +37,7 @@ struct RecordCryptoState {
     owes_key_update: bool,
 }
 
-/// A connection's TLS state, serialized for handover to another process. It must be resumed at most once. The fields
-/// are the same as those that release 0.5.0 serializes.
+/// A connection's TLS state, serialized for handover to another process. It must be resumed at most once.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SerializedTlsState {
     suite: u16,
@@ -47,7 +46,7 @@ pub(crate) struct SerializedTlsState {
     plaintext: Vec<u8>,
 }
 
-/// The state of TLS 1.2 messages that span records. Release 0.5.0 cannot resume them, so a connection is not handed
+/// The state of TLS 1.2 messages that span records. It is not serialized, so a connection is not handed
 /// over in the middle of one.
 #[derive(Default, PartialEq)]
 struct PartialTls12Messages {

@@ -17,9 +17,8 @@ pub(super) struct MovedLogin {
     /// The OIDs of the database, the login user and the current user. The names may have been reassigned to other
     /// objects since the login.
     identity: [Oid; 3],
-    /// The OID of the session user. Release 0.5.0 sends neither this nor `login_superuser`.
-    session_user_oid: Option<Oid>,
-    login_superuser: Option<bool>,
+    session_user_oid: Oid,
+    login_superuser: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -75,21 +74,21 @@ impl MovedLogin {
             server_address: *server_address,
             encryption: encryption.as_deref().cloned().map(SerializedEncryptionInfo),
             identity: [*database, *login_oid, user_oid],
-            session_user_oid: Some(session_user_oid),
-            login_superuser: Some(*is_login_superuser),
+            session_user_oid,
+            login_superuser: *is_login_superuser,
         }
     }
 
-    /// Returns the request with which the session logs in to the instance that it moves to. With
-    /// `ignores_role_setting`, the `role` setting currently stored for the user or database is not applied.
-    pub(super) fn to_session_start(&self, ignores_role_setting: bool) -> SessionStart {
+    /// Returns the request with which the session logs in to the instance that it moves to. The `role` setting
+    /// that is now stored for the user or database is not applied.
+    pub(super) fn to_session_start(&self) -> SessionStart {
         SessionStart {
             parameters: self.parameters.clone(),
             client_address: self.client_address,
             server_address: self.server_address,
             system_user: self.system_user.clone(),
             encryption: self.encryption.as_ref().map(|encryption| encryption.0.clone()),
-            ignores_role_setting,
+            ignores_role_setting: true,
             ..SessionStart::default()
         }
     }
@@ -97,11 +96,11 @@ impl MovedLogin {
     /// Checks that the moved session's database and role names still refer to the same objects as when it logged in.
     pub(super) fn check_same_identity(&self, facts: &SessionInfo) -> PgResult<()> {
         if self.identity != [facts.database, facts.login_oid, facts.user_oid()]
-            || self.session_user_oid.is_some_and(|oid| oid != facts.session_user_oid())
+            || self.session_user_oid != facts.session_user_oid()
         {
             return Err(PgError::unsupported("moving a session whose role has been replaced"));
         }
-        if self.login_superuser.is_some_and(|was_superuser| was_superuser != facts.is_login_superuser) {
+        if self.login_superuser != facts.is_login_superuser {
             return Err(PgError::unsupported("moving a session whose role has gained or lost SUPERUSER"));
         }
         Ok(())

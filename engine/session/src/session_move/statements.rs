@@ -27,9 +27,7 @@ pub(super) struct MovedStatement {
     columns: Vec<(String, Oid, i16, Oid, i16, i32)>,
     prepared_us: i64,
     from_sql: bool,
-    #[serde(default)]
     generic_plans: u64,
-    #[serde(default)]
     custom_plans: u64,
     /// The time and settings under which the statement's literals were parsed, if parsing them again could give
     /// different values, as with `'now'::timestamp`.

@@ -10,11 +10,6 @@ use super::{Context, Flag, Parameter, SettingSource, Settings, UNSET_CUSTOM_VALU
 use redoubt_error::{PgError, PgResult};
 use serde::{Deserialize, Serialize};
 
-/// The defaults of release 0.5.0 and earlier that have since changed. Those releases send the values of all parameters
-/// without their sources, so a former default looks like a value that a role or a file has set.
-const OLD_RELEASE_DEFAULTS: &[(&str, &str)] =
-    &[("geqo", "off"), ("max_slot_wal_keep_size", "10GB"), ("redoubt.archive_size", "10GB")];
-
 /// The session-specific settings that are transferred when a session moves to another instance.
 #[derive(Serialize, Deserialize)]
 pub struct MovedSettings {
@@ -36,18 +31,6 @@ struct MovedSetting {
     name: String,
     value: Option<(String, SettingSource)>,
     reset: Option<(String, SettingSource)>,
-}
-
-impl MovedSettings {
-    /// Converts to the form in which earlier releases transfer settings: the values without their sources, and the
-    /// names of the custom parameters. See [`Settings::restore_from_legacy_form`].
-    pub fn to_legacy_form(&self) -> (Vec<(String, String, bool)>, Vec<String>) {
-        let values = self.parameters.iter().chain(&self.custom).filter_map(|setting| {
-            let (text, source) = setting.value.clone()?;
-            Some((setting.name.clone(), text, source == SettingSource::Session))
-        });
-        (values.collect(), self.custom.iter().map(|setting| setting.name.clone()).collect())
-    }
 }
 
 impl Settings {
@@ -144,51 +127,6 @@ impl Settings {
             }
         }
         self.refresh_after_base_change();
-        Ok(())
-    }
-
-    /// Like [`Settings::restore_after_session_move`], for settings exported by release 0.5.0 or earlier: names, values,
-    /// and whether each came from SET.
-    ///
-    /// # Errors
-    /// Same as [`Settings::restore_after_session_move`]. Also fails if the source of a value cannot be inferred.
-    pub fn restore_from_legacy_form(
-        &mut self,
-        values: &[(String, String, bool)],
-        custom_names: &[String],
-        superuser: bool,
-    ) -> PgResult<()> {
-        for (name, text, was_set) in values {
-            if custom_names.contains(name) {
-                // Those releases mark every custom value as coming from SET. If the login gives the same value, keep
-                // the login's source.
-                if !self.show(name).is_ok_and(|shown| shown == *text) {
-                    let _refused = self.set(name, Some(text), false, 0, superuser);
-                }
-            } else if *was_set {
-                self.set(name, Some(text), false, 0, true)?;
-            } else if self.show(name)? != *text {
-                match self
-                    .assignable_parameter(name)
-                    .map(|parameter| (parameter, self.reset_values[parameter as usize].1))
-                {
-                    // The session had not yet applied a configuration reload.
-                    Some((parameter, SettingSource::ConfigurationFile | SettingSource::CommandLine)) => {
-                        self.queue_report(parameter)
-                    }
-                    // The session has the default of its release, and takes this release's default instead.
-                    Some((_, SettingSource::Default))
-                        if OLD_RELEASE_DEFAULTS.contains(&(name.as_str(), text.as_str())) => {}
-                    // The setting has since been removed from a file or from a role. Only the former would apply to the
-                    // session, and the two cannot be told apart.
-                    Some((_, SettingSource::Default)) | None => {
-                        return Err(PgError::unsupported(format!("moving \"{name}\" without its source")));
-                    }
-                    // ALTER ROLE or ALTER DATABASE has run since the login.
-                    Some((_, source)) => self.set_base_value(name, text, source)?,
-                }
-            }
-        }
         Ok(())
     }
 
@@ -307,27 +245,5 @@ mod tests {
             ["my.a", "my.named", "my.later"].map(|name| new.show(name).ok()),
             [Some("1".to_owned()), Some(String::new()), None]
         );
-    }
-
-    #[test]
-    fn setting_sources_are_inferred_for_a_session_moved_from_an_earlier_release() {
-        let check = |login: &[(&str, &str, SettingSource)], was_set: bool, expect: Option<&str>| {
-            let mut new = with_base_values(Settings::default(), login);
-            let values = [("synchronous_commit".to_owned(), "off".to_owned(), was_set)];
-            let restored = new.restore_from_legacy_form(&values, &[], false).ok();
-            assert_eq!(restored.map(|()| describe_setting(&new, "synchronous_commit")).as_deref(), expect);
-        };
-        check(&[], true, Some("off, on, session"));
-        check(&[("synchronous_commit", "on", ConfigurationFile)], false, Some("on, on, configuration file"));
-        check(&[("synchronous_commit", "on", User)], false, Some("off, off, user"));
-        check(&[], false, None);
-    }
-
-    #[test]
-    fn a_moved_session_uses_the_current_default_of_a_setting() {
-        let mut new = Settings::default();
-        let values = [("geqo".to_owned(), "off".to_owned(), false)];
-        new.restore_from_legacy_form(&values, &[], false).expect("the session moves");
-        assert_eq!(describe_setting(&new, "geqo"), "on, on, default");
     }
 }
