@@ -5,9 +5,10 @@
 
 use crate::datadir::settings::{capacity_bounds, pool_pages_for_capacity};
 use crate::error::{Error, Result};
-use redoubt_buffer::BufferPool;
+use redoubt_buffer::Space;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_wire::ConnectionHost;
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ const SCALE_UP_EVENTS_PER_TICK: u64 = 16;
 
 /// Starts the thread that scales the capacity, which runs until the result is dropped.
 pub(crate) fn start(
-    pool: &BufferPool,
+    space: &Arc<Space>,
     host: &ConnectionHost,
     settings: &Settings,
 ) -> Result<Option<mpsc::Sender<()>>> {
@@ -29,7 +30,7 @@ pub(crate) fn start(
     let scale_down_ticks = settings.int(Parameter::ScaleDownAfter) as usize * TICKS_PER_S as usize;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut capacity = CapacityScaler {
-        pool: pool.clone(),
+        space: space.clone(),
         host: host.clone(),
         min_units,
         max_units,
@@ -45,7 +46,7 @@ pub(crate) fn start(
 }
 
 struct CapacityScaler {
-    pool: BufferPool,
+    space: Arc<Space>,
     host: ConnectionHost,
     min_units: f64,
     max_units: f64,
@@ -56,24 +57,24 @@ struct CapacityScaler {
 
 impl CapacityScaler {
     fn run(&mut self, stop: &mpsc::Receiver<()>) {
-        let (mut dropped, mut ticks, mut has_queued) = (self.pool.stats().pages_evicted, 0, false);
+        let (mut dropped, mut ticks, mut has_queued) = (self.space.pool().stats().pages_evicted, 0, false);
         while stop.recv_timeout(Duration::from_secs(1) / TICKS_PER_S) == Err(RecvTimeoutError::Timeout) {
             let queues = self.host.take_contended_run_count() > SCALE_UP_EVENTS_PER_TICK;
             (ticks, has_queued) = (ticks + 1, has_queued || queues);
-            if self.pool.stats().pages_evicted > dropped + SCALE_UP_EVENTS_PER_TICK
+            if self.space.pool().stats().pages_evicted > dropped + SCALE_UP_EVENTS_PER_TICK
                 || queues && self.worker_count() < self.cores
             {
                 self.set_units(self.current_capacity_units * 2.0);
                 ticks = 0;
             } else if ticks >= self.scale_down_ticks {
-                let for_pages =
-                    2.0 * self.pool.take_accessed_page_count() as f64 / pool_pages_for_capacity(1.0) as f64;
+                let for_pages = 2.0 * self.space.pool().take_accessed_page_count() as f64
+                    / pool_pages_for_capacity(1.0) as f64;
                 let for_workers =
                     if std::mem::take(&mut has_queued) { self.worker_count() as f64 } else { 0.0 };
                 self.set_units(for_pages.max(for_workers).min(self.current_capacity_units));
                 ticks = 0;
             }
-            dropped = self.pool.stats().pages_evicted;
+            dropped = self.space.pool().stats().pages_evicted;
         }
     }
 
@@ -85,7 +86,8 @@ impl CapacityScaler {
     fn set_units(&mut self, units: f64) {
         let units = units.clamp(self.min_units, self.max_units);
         if std::mem::replace(&mut self.current_capacity_units, units) != units {
-            self.pool.resize(pool_pages_for_capacity(units));
+            self.space.pool().resize(pool_pages_for_capacity(units));
+            self.space.resize_temporary_pool();
             self.host.set_worker_count(self.worker_count());
             metrics::gauge!("redoubt_capacity_units").set(units);
             tracing::info!(workers = self.worker_count(), "the capacity is {units:.3} units");

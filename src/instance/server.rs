@@ -186,7 +186,7 @@ impl BoundServer {
         self.runtime.block_on(async {
             self.web_ports.serve(&mut host, &start.directory, self.admin_callbacks, history)
         });
-        let _capacity_thread_guard = capacity::start(engine.pool(), &host, &self.settings)?;
+        let _capacity_thread_guard = capacity::start(engine.space(), &host, &self.settings)?;
         Ok(Server {
             read_only_volume: None,
             _reload_thread_guard,

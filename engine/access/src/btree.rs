@@ -85,7 +85,7 @@ impl BTree {
         assert_eq!(meta_block, META_BLOCK, "the relation was empty");
         let special = node::encode_special(node::NO_SIBLING, 0, 0);
         let (root, pin) = space.extend(&main, kinds::BTREE_NODE, &special)?;
-        let mut mtr = space.pool().begin_mtr(2, 128)?;
+        let mut mtr = main.pool().begin_mtr(2, 128)?;
         let (root_page, meta_page) = (mtr.latch(&pin), mtr.latch(&meta));
         mtr.change(root_page, &Op::InsertItem { slot: 0, bytes: &[], shifts_slots: false });
         mtr.change(
@@ -138,7 +138,7 @@ impl BTree {
 
     #[inline]
     pub(crate) fn pool(&self) -> &BufferPool {
-        self.space.pool()
+        self.main_fork.pool()
     }
 
     fn pin(&self, block: BlockNo) -> PgResult<PinnedPage> {

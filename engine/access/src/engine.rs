@@ -5,9 +5,13 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use parking_lot::{RwLock, RwLockWriteGuard};
-use redoubt_buffer::{BufferPool, Fork, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode, Space};
+use redoubt_buffer::{
+    BufferPool, Fork, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode, Space, TransactionOutcome,
+};
 use redoubt_error::PgResult;
-use redoubt_txn::{LockManager, PreparedInfo, RowKey, RowVersion, Txn, TxnManager, TxnOutcomes, Xid};
+use redoubt_txn::{
+    LockManager, PreparedInfo, RowKey, RowVersion, Txn, TxnManager, TxnOutcomes, Xid, XidState,
+};
 use rustc_hash::FxHashMap;
 
 use crate::access_method::{AccessMethod, IndexKind};
@@ -203,6 +207,10 @@ impl Engine {
     /// `58P02` if the storage already exists, or an error from the volume.
     pub fn create_btree(&self, node: RelNode, creator: Xid) -> PgResult<Arc<BTree>> {
         self.space.create_relation(RelKey::main(node), creator.get())?;
+        self.initialise_btree(node)
+    }
+
+    fn initialise_btree(&self, node: RelNode) -> PgResult<Arc<BTree>> {
         let tree = Arc::new(BTree::create(self.space.clone(), self.txns.clone(), node)?);
         self.btrees.write().insert(node, tree.clone());
         Ok(tree)
@@ -226,6 +234,10 @@ impl Engine {
     /// `58P02` if the storage already exists, or an error from the volume.
     pub fn create_gist(&self, node: RelNode, creator: Xid) -> PgResult<Arc<Gist>> {
         self.space.create_relation(RelKey::main(node), creator.get())?;
+        self.initialise_gist(node)
+    }
+
+    fn initialise_gist(&self, node: RelNode) -> PgResult<Arc<Gist>> {
         let tree = Arc::new(Gist::create(self.space.clone(), self.txns.clone(), node)?);
         self.gists.write().insert(node, tree.clone());
         Ok(tree)
@@ -241,6 +253,52 @@ impl Engine {
         }
         let opened = Arc::new(Gist::open(self.space.clone(), self.txns.clone(), node)?);
         Ok(self.register_handle(self.gists.write(), node, opened))
+    }
+
+    /// Creates the empty storage of a temporary index of the given kind, or else of a temporary table. It belongs to
+    /// the session of `txn`, and is removed if `txn` aborts.
+    ///
+    /// # Errors
+    /// `58P02` if the storage already exists, or an error from the volume or the temporary file.
+    pub fn create_temporary_storage(
+        &self,
+        node: RelNode,
+        kind: Option<IndexKind>,
+        txn: &Txn,
+    ) -> PgResult<()> {
+        self.space.create_temporary_relation(node, txn.xid()?.get(), txn.backend().id().get())?;
+        self.heaps.write().remove(&node);
+        match kind {
+            Some(IndexKind::BTree) => self.initialise_btree(node).map(drop),
+            Some(IndexKind::Gist) => self.initialise_gist(node).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Frees the storage of temporary relations whose drop has committed or whose creation has aborted. Only the
+    /// session that owns such a relation reads it, and not while it is being dropped, so no snapshot can delay this.
+    /// Writes nothing to the volume.
+    ///
+    /// # Errors
+    /// Fails if the status of a transaction cannot be read.
+    pub fn free_dead_temporary_storage(&self) -> PgResult<usize> {
+        /// This bounds the cost for one session while others have many creations open. The periodic sweep has no bound.
+        const MAX_PENDING_TRANSACTIONS: usize = 256;
+        self.sweep_temporary_storage(MAX_PENDING_TRANSACTIONS)
+    }
+
+    fn sweep_temporary_storage(&self, max_pending: usize) -> PgResult<usize> {
+        let freed = self.space.free_dead_temporary_relations(max_pending, &mut |xid| {
+            Ok(match self.txns.xid_state_blocking(Xid::new(xid))? {
+                XidState::Running(_) => TransactionOutcome::Pending,
+                XidState::Aborted => TransactionOutcome::Aborted,
+                XidState::Committed(_) => TransactionOutcome::CommittedVisibleToAll,
+            })
+        });
+        if !matches!(freed, Ok(0)) {
+            self.close_freed_relations();
+        }
+        freed
     }
 
     /// Opens a B-tree or GiST index.
@@ -272,6 +330,7 @@ impl Engine {
     /// # Errors
     /// Returns any error from the volume.
     pub fn free_dead_storage(&self) -> PgResult<usize> {
+        self.sweep_temporary_storage(usize::MAX)?;
         let freed = self.txns.free_dead_relations();
         self.close_freed_relations();
         freed
@@ -284,6 +343,7 @@ impl Engine {
     /// # Errors
     /// Returns any error from the volume.
     pub fn free_oldest_dead_storage(&self) -> PgResult<usize> {
+        self.free_dead_temporary_storage()?;
         let freed = self.txns.free_oldest_dead_relations();
         self.close_freed_relations();
         freed

@@ -108,7 +108,7 @@ impl Gist {
     }
 
     fn pool(&self) -> &BufferPool {
-        self.space.pool()
+        self.main_fork.pool()
     }
 
     fn pin(&self, block: BlockNo) -> PgResult<PinnedPage> {

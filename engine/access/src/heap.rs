@@ -81,7 +81,6 @@ pub struct Heap {
     overflow_fork: Mutex<Option<Arc<Heap>>>,
     /// Whether this heap is the overflow fork of a table, which stores out-of-line TOAST values.
     is_overflow_fork: bool,
-    is_temporary: AtomicBool,
     pub(crate) is_freed: AtomicBool,
     insert_target_blocks: [AtomicU32; INSERT_TARGET_COUNT],
     /// The number of blocks that storage nodes have filtered for scans.
@@ -120,7 +119,6 @@ impl Heap {
             free_space,
             overflow_fork,
             is_overflow_fork: is_overflow,
-            is_temporary: false.into(),
             is_freed: AtomicBool::new(false),
             insert_target_blocks: insert_targets,
             pushdown_block_count: 0.into(),
@@ -129,13 +127,10 @@ impl Heap {
         })
     }
 
-    /// Marks the table as temporary, so that commits need not wait for its changes.
-    pub fn mark_temporary(&self) {
-        self.is_temporary.store(true, Ordering::Relaxed);
-    }
-
-    fn is_temporary(&self) -> bool {
-        self.is_temporary.load(Ordering::Relaxed)
+    /// Whether the table is temporary, so that its pages are on this instance only.
+    #[inline]
+    pub fn is_temporary(&self) -> bool {
+        self.main_fork.temporary_owner().is_some()
     }
 
     /// Returns the transaction ID to use for a change to this heap. Also makes the commit wait for durability, unless
@@ -182,7 +177,7 @@ impl Heap {
 
     #[inline]
     fn pool(&self) -> &BufferPool {
-        self.space.pool()
+        self.main_fork.pool()
     }
 
     fn pin(&self, block: BlockNo) -> PgResult<PinnedPage> {

@@ -68,7 +68,7 @@ pub fn visit_blocks(
     mut visit: impl FnMut(BlockNo, &Page) -> PgResult<()>,
 ) -> PgResult<()> {
     let (ahead, mut page) =
-        (redoubt_buffer::ReadAhead::max_window(space.pool()), Page::never_written(PageId::new(0)));
+        (redoubt_buffer::ReadAhead::max_window(relation.pool()), Page::never_written(PageId::new(0)));
     for (done, block) in blocks.clone().enumerate() {
         if done.is_multiple_of(ahead) {
             interrupts::check()?;

@@ -9,6 +9,7 @@
 //! | read ahead | [`ReadAhead`] sizes the window, [`Space::read_ahead`] starts the fetch |
 //! | change pages | [`BufferPool::begin_mtr`] → [`Mtr`]: [`Mtr::latch`], [`Mtr::change`], [`Mtr::commit`] |
 //! | create, find, extend, drop relations | [`Space`]: `create_relation`, `relation`, `extend`, `pin`, `nblocks`, `drop_relation`, `sweep` |
+//! | keep a relation off the volume | [`Space::create_temporary_relation`]; change it through [`Relation::pool`] |
 //! | reserve IDs durably | [`Space::raise_reserved_limit`] with a [`ReservedIdKind`] |
 //! | wait | [`blocking`], around everything that may wait for long |
 //! | test without storage nodes | [`MemVolume`], which keeps the log and rebuilds pages from it |
@@ -29,6 +30,7 @@ mod pool;
 mod read_ahead;
 mod space;
 mod striped;
+mod temporary;
 mod throttle;
 mod usage;
 mod volume;
@@ -48,9 +50,10 @@ pub use space::{
     BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, ControlRegister, EVENT_LOG_NODE, EXTENT_PAGES,
     FIRST_DYNAMIC_REL_NODE, Fork, LOAD_HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,
     REPLICATION_STATE_NODE, RelKey, RelNode, Relation, ReservedIdKind, Space, TABLE_COUNTERS_NODE,
-    TRANSACTION_STATUS_NODE, TransactionOutcome, backtrack_start_lsn, pages_in_use, record_backtrack,
-    timestamp_record_time_us,
+    TRANSACTION_STATUS_NODE, TemporaryUsage, TransactionOutcome, backtrack_start_lsn, pages_in_use,
+    record_backtrack, timestamp_record_time_us,
 };
+pub use temporary::{create_unlinked_file, temporary_file_error};
 pub use usage::{RelationReadStats, Usage, UsageCounter};
 pub use volume::{AppendedRange, LogReservation, PageChange, PageVolume, WaitForPagesFn};
 pub use wait::{WaitEvent, WaitEventSlot};

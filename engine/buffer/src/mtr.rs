@@ -15,6 +15,7 @@ use redoubt_page::{
 
 use crate::latch::{PinnedPage, WriteLatch};
 use crate::pool::BufferPool;
+use crate::temporary::FIRST_TEMPORARY_PAGE;
 use crate::volume::{LogReservation, PageChange};
 use crate::{UsageCounter, WaitEvent};
 
@@ -70,6 +71,9 @@ thread_local! {
 /// Reserves log space for a mini-transaction that has to wait for the throttle or for free log space.
 #[cold]
 fn wait_for_log_reservation(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<LogReservation> {
+    if pool.is_temporary() {
+        return WaitEvent::BufFileWrite.report_while_blocking(|| pool.volume().reserve(records, bytes));
+    }
     if must_wait_for_throttle() {
         pool.wait_for_admission()?;
         if let Some(budget) = pool.volume().try_reserve(records, bytes)? {
@@ -218,7 +222,7 @@ impl<'p> Mtr<'p> {
     }
 
     /// Appends the records, sets the page LSNs, releases the latches, and returns the consistency point. If nothing was
-    /// changed, appends nothing and returns [`Lsn::ZERO`].
+    /// changed, or only pages of temporary relations, logs nothing and returns [`Lsn::ZERO`].
     pub fn commit(self) -> Lsn {
         self.commit_with_callback(|_| ())
     }
@@ -246,6 +250,10 @@ impl<'p> Mtr<'p> {
             }
         });
         assert!(on_cpl.is_none(), "the volume stamps every record");
+        if self.pool.is_temporary() {
+            self.clear_changes();
+            return Lsn::ZERO;
+        }
         if self.is_redo_check_enabled {
             self.check_against_redo();
         }
@@ -259,6 +267,11 @@ impl<'p> Mtr<'p> {
 
     #[inline]
     fn add_latch(&mut self, latch: WriteLatch) -> LatchHandle {
+        debug_assert_eq!(
+            latch.guard.page_id().get() >= FIRST_TEMPORARY_PAGE,
+            self.pool.is_temporary(),
+            "a mini-transaction changes only the pages of its own pool"
+        );
         self.pages.push(LatchedPage { latch: Some(latch), change_index: None, before_image: None });
         LatchHandle(self.pages.len() - 1)
     }

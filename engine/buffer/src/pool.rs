@@ -30,11 +30,13 @@ mod in_flight;
 mod inspect;
 mod prefetch;
 mod replay;
+mod temporary;
 mod unread;
 
 pub(crate) use copies::CopySlot;
 use in_flight::{FetchRegistrationGuard, InFlightFetch};
 pub use inspect::BufferState;
+pub(crate) use temporary::WeakPool;
 
 /// The maximum usage count of a frame: the number of clock sweeps that an unused frame survives, as in PostgreSQL.
 const MAX_USAGE_COUNT: u8 = 4;
@@ -67,6 +69,7 @@ pub(crate) struct PoolInner {
     /// The pool's ID, unique within the process.
     pool_id: u64,
     volume: Arc<dyn PageVolume>,
+    is_temporary: bool,
     shards: Box<[Shard]>,
     /// The capacity of each shard, in pages.
     shard_capacity: AtomicUsize,
@@ -178,6 +181,7 @@ impl BufferPool {
         Self {
             inner: Arc::new(PoolInner {
                 volume,
+                is_temporary: false,
                 shards,
                 pool_id: NEXT_POOL_ID.fetch_add(1, Ordering::Relaxed),
                 last_change_lsns: LastChangeLsns::default(),
@@ -426,7 +430,8 @@ impl BufferPool {
         // and evicted it in between.
         let point = self.register_read_point();
         ColdReadCount::increment();
-        let fetched = WaitEvent::PageFetch.report_during(|| self.inner.volume.read_page(id, point.lsn));
+        let wait_event = if self.is_temporary() { WaitEvent::DataFileRead } else { WaitEvent::PageFetch };
+        let fetched = wait_event.report_during(|| self.inner.volume.read_page(id, point.lsn));
         self.end_read(point, usize::from(fetched.is_ok()));
         Ok(PinnedPage::new(id, self.install_fetched_page(fetching, fetched?, access)?))
     }

@@ -23,11 +23,13 @@ mod read_ahead;
 mod relation;
 mod replay;
 mod sweep;
+mod temporary;
 
 pub use backtrack::{backtrack_start_lsn, record_backtrack};
 pub use control::{ControlRegister, ReservedIdKind, pages_in_use, timestamp_record_time_us};
 pub use relation::Relation;
 pub use sweep::TransactionOutcome;
+pub use temporary::TemporaryUsage;
 
 use std::sync::Arc;
 
@@ -39,8 +41,9 @@ use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
 use crate::pool::{AccessHint, BufferPool};
 use control::Control;
-use directory::Directory;
+use directory::{Directory, DirectoryEntry};
 use extents::Allocator;
+use temporary::TemporarySpace;
 
 /// Pages in an extent.
 pub const EXTENT_PAGES: u64 = 16;
@@ -118,6 +121,7 @@ pub struct Space {
     /// `README.md`).
     allocator: Mutex<Allocator>,
     directory: RwLock<Directory>,
+    temporary: TemporarySpace,
 }
 
 impl Space {
@@ -146,10 +150,10 @@ impl Space {
         let control = Control::open(pool)?;
         let allocator = Mutex::new(Allocator::open(&control));
         let directory = RwLock::new(Directory::open(pool)?);
-        Ok(Self { pool: pool.clone(), control, allocator, directory })
+        Ok(Self { pool: pool.clone(), control, allocator, directory, temporary: TemporarySpace::new(pool) })
     }
 
-    /// Returns the buffer pool through which the volume is accessed.
+    /// Returns the buffer pool through which the volume is accessed. Temporary relations have [another](Relation::pool).
     pub fn pool(&self) -> &BufferPool {
         &self.pool
     }
@@ -222,7 +226,10 @@ impl Space {
     /// # Errors
     /// Fails if the fork already exists, or the volume cannot be read or written.
     pub fn create_relation(&self, key: RelKey, creator: u64) -> PgResult<Arc<Relation>> {
-        directory::create_relation(self, key, creator)
+        match self.temporary.relation(RelKey::main(key.node)).and_then(|main| main.temporary_owner()) {
+            Some(owner) => self.temporary.create_relation(key, creator, owner),
+            None => directory::create_relation(self, key, creator),
+        }
     }
 
     /// Opens a relation fork, if it exists.
@@ -230,9 +237,8 @@ impl Space {
     /// # Errors
     /// Fails if the volume cannot be read.
     pub fn relation(&self, key: RelKey) -> PgResult<Option<Arc<Relation>>> {
-        let (root, cached) = match self.directory.read().find(key) {
-            Some(entry) => (entry.root, entry.relation.clone()),
-            None => return Ok(None),
+        let Some((root, cached)) = self.with_entry(key, |entry| (entry.root, entry.relation.clone())) else {
+            return Ok(None);
         };
         if let Some(relation) = cached {
             return Ok(Some(relation));
@@ -245,20 +251,29 @@ impl Space {
             // The relation was freed after the directory lookup.
             return Ok(None);
         }
-        let opened = Arc::new(Relation::new(key, root.page_id()));
+        let opened = Arc::new(Relation::new(key, self.pool.clone(), root.page_id()));
         opened.load(&root)?;
         // Two threads may open the fork concurrently. All must use the same handle, because it caches the length.
         Ok(self.directory.write().find_mut(key).map(|entry| entry.relation.get_or_insert(opened).clone()))
     }
 
+    /// Calls `read` with a fork's entry in the directory of permanent or of temporary relations.
+    fn with_entry<T>(&self, key: RelKey, read: impl Fn(&DirectoryEntry) -> T) -> Option<T> {
+        self.directories().into_iter().find_map(|directory| directory.read().find(key).map(&read))
+    }
+
+    fn directories(&self) -> [&RwLock<Directory>; 2] {
+        [&self.directory, &self.temporary.directory]
+    }
+
     /// Returns a relation fork if it is already open. Reads no page.
     pub fn relation_if_open(&self, key: RelKey) -> Option<Arc<Relation>> {
-        self.directory.read().find(key)?.relation.clone()
+        self.with_entry(key, |entry| entry.relation.clone())?
     }
 
     /// Returns the transaction whose abort would undo the fork's creation, or 0 if the creation is final.
     pub fn creating_xid(&self, key: RelKey) -> u64 {
-        self.directory.read().find(key).map_or(0, |entry| entry.creating_xid())
+        self.with_entry(key, DirectoryEntry::creating_xid).unwrap_or(0)
     }
 
     /// Opens a relation fork that must exist.
@@ -278,24 +293,29 @@ impl Space {
     /// # Errors
     /// `58P01` if the fork does not exist, or any error from the volume.
     pub fn drop_relation(&self, key: RelKey, dropper: u64) -> PgResult<()> {
+        if self.temporary.directory.write().mark_dropped(key, dropper) {
+            return Ok(());
+        }
         directory::mark_dropped(self, key, dropper)
     }
 
     /// Returns a relation's forks, including dropped ones. The main fork comes first.
     pub fn relation_forks(&self, node: RelNode) -> Vec<RelKey> {
-        let directory = self.directory.read();
         let keys = Fork::ALL.into_iter().map(|fork| RelKey { node, fork });
-        keys.filter(|key| directory.find(*key).is_some()).collect()
+        keys.filter(|key| self.with_entry(*key, |_| ()).is_some()).collect()
     }
 
     /// Returns the relations freed since the last call, either by this instance or, on a reader, by the writer.
     pub fn take_removed_relations(&self) -> Vec<RelNode> {
-        self.directory.write().take_removed_relations()
+        self.directories()
+            .into_iter()
+            .flat_map(|directory| directory.write().take_removed_relations())
+            .collect()
     }
 
     /// Returns all relation forks, including dropped ones, in no particular order.
     pub fn relation_keys(&self) -> Vec<RelKey> {
-        self.directory.read().keys()
+        self.directories().into_iter().flat_map(|directory| directory.read().keys()).collect()
     }
 
     /// How many blocks a relation has.
@@ -309,19 +329,19 @@ impl Space {
     /// When the extent map has to be read and cannot be, or the relation has no such block.
     #[inline]
     pub fn block_page_id(&self, relation: &Relation, block: BlockNo) -> PgResult<PageId> {
-        relation.block_page_id(&self.pool, block)
+        relation.block_page_id(block)
     }
 
     /// Like [`BufferPool::prefetch_items`], with items given by block and slot.
     pub fn prefetch_items(&self, relation: &Relation, items: impl Iterator<Item = (BlockNo, u16)>) {
-        self.pool.prefetch_items(
+        relation.pool().prefetch_items(
             items.map_while(|(block, slot)| Some((relation.cached_block_page_id(block)?, slot))),
         );
     }
 
     /// Pins a block if neither it nor its extent map page has to be fetched. Never blocks.
     pub fn pin_cached(&self, relation: &Relation, block: BlockNo) -> Option<PinnedPage> {
-        self.pool.pin_cached(relation.cached_block_page_id(block)?, AccessHint::Normal)
+        relation.pool().pin_cached(relation.cached_block_page_id(block)?, AccessHint::Normal)
     }
 
     /// Pins a block.
@@ -345,7 +365,7 @@ impl Space {
         access: AccessHint,
     ) -> PgResult<PinnedPage> {
         let page = self.block_page_id(relation, block)?;
-        relation.read_stats.count_block_hit_or_read(|| self.pool.pin_with_hint(page, access))
+        relation.read_stats.count_block_hit_or_read(|| relation.pool().pin_with_hint(page, access))
     }
 
     /// Appends an empty block, initialised with `kind` and `special`, and pins it.
@@ -358,11 +378,14 @@ impl Space {
         kind: PageKind,
         special: &[u8],
     ) -> PgResult<(BlockNo, PinnedPage)> {
+        if relation.temporary_owner().is_some() {
+            return self.temporary.extend(relation, kind, special);
+        }
         let _deferred = crate::DeferThrottleGuard::begin();
         let _tail = relation.extension_lock.lock();
         let block = relation.nblocks();
         let fresh = extents::ensure_extent(self, relation, block)?;
-        let id = relation.block_page_id_unchecked(&self.pool, block)?;
+        let id = relation.block_page_id_unchecked(block)?;
         let untouched = fresh && block >= relation.high_water_mark();
         let untouched = untouched.then(|| self.pool.pin_never_written_page(id)).transpose()?;
         let root = self.pool.pin(relation.root())?;

@@ -45,7 +45,7 @@ impl WaitEvent {
     pub const ALL: [(WaitEvent, &'static str); 13] = [
         (WaitEvent::QuorumCommit, "a commit to reach a write quorum"),
         (WaitEvent::PageFetch, "a page from a storage node"),
-        (WaitEvent::DataFileRead, "a page from the file cache"),
+        (WaitEvent::DataFileRead, "a page from the file cache, or of a temporary table"),
         (WaitEvent::BufferIo, "a page that another session is fetching"),
         (WaitEvent::WalWrite, "free space in the log"),
         (WaitEvent::BufFileRead, "a read from a temporary file"),

@@ -30,7 +30,10 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
     let catalog = catalog_for_row_type::<PgClass>();
     for (row, node) in user_relations(engine, template, &store.snapshot())? {
         let copy = RelNode(store.allocate_oid()?);
-        copy_relation(engine, txn, node, copy)?;
+        // No session will read the copy of a temporary relation, and the next start drops it.
+        if !row.relpersistence.is_temporary() {
+            copy_relation(engine, txn, node, copy)?;
+        }
         let found = crate::store::probe_rows::<PgClass>(
             &target,
             crate::index_oids::CLASS_OID,

@@ -210,7 +210,13 @@ impl WriteStore for MemoryCatalog {
     }
 
     /// Does nothing, since in-memory catalogs have no relation storage.
-    fn create_storage(&self, _node: RelNode, _relation: Oid, _kind: Option<IndexKind>) -> PgResult<()> {
+    fn create_storage(
+        &self,
+        _node: RelNode,
+        _relation: Oid,
+        _kind: Option<IndexKind>,
+        _persistence: crate::RelPersistence,
+    ) -> PgResult<()> {
         Ok(())
     }
 

@@ -473,7 +473,16 @@ impl WriteStore for PageStore<'_> {
         PageStore::allocate_database_oid(self)
     }
 
-    fn create_storage(&self, node: RelNode, relation: Oid, kind: Option<IndexKind>) -> PgResult<()> {
+    fn create_storage(
+        &self,
+        node: RelNode,
+        relation: Oid,
+        kind: Option<IndexKind>,
+        persistence: crate::RelPersistence,
+    ) -> PgResult<()> {
+        if persistence.is_temporary() {
+            return self.engine.create_temporary_storage(node, kind, self.txn);
+        }
         let creator = self.txn.xid()?;
         match kind {
             Some(IndexKind::BTree) => self.engine.create_btree(node, creator).map(|_| ()),

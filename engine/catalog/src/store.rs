@@ -103,7 +103,13 @@ pub trait WriteStore: Store {
     ///
     /// # Errors
     /// Fails if a page cannot be written.
-    fn create_storage(&self, node: RelNode, relation: Oid, kind: Option<IndexKind>) -> PgResult<()>;
+    fn create_storage(
+        &self,
+        node: RelNode,
+        relation: Oid,
+        kind: Option<IndexKind>,
+        persistence: crate::RelPersistence,
+    ) -> PgResult<()>;
 
     /// Drops a relation's storage. The storage is retained if the transaction aborts.
     ///

@@ -56,7 +56,7 @@ pub fn pushdown_for_scan(
     let NodeKind::SeqScan(redoubt_plan::scan::SeqScan { scan, sample: None }) = &node.kind else {
         return None;
     };
-    let is_forced = match (heap.nblocks() >= MIN_PUSHDOWN_BLOCKS)
+    let is_forced = match (heap.nblocks() >= MIN_PUSHDOWN_BLOCKS && !heap.is_temporary())
         .then(|| ctx.storage.session_interface.pushdown_mode())?
     {
         PushdownMode::On => true,

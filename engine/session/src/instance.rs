@@ -168,6 +168,7 @@ impl Instance {
             tracing::warn!("{assignment} is ignored: it belongs to another PostgreSQL version");
         }
         redoubt_statement::work_limits::remove_leftover_files(&settings);
+        redoubt_statement::work_limits::configure_temporary_tables(engine.space(), &settings);
         redoubt_statement::executor_choice::configure_column_cache_file(&settings);
         redoubt_functions::text_search::set_dictionary_directory(settings.text(Parameter::TsearchData));
         memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);

@@ -34,6 +34,7 @@ impl Session {
             self.info.shared.metrics.count_rollback();
             redoubt_buffer::UsageCounter::Rollbacks.record(1);
             txn.abort();
+            self.free_aborted_temporary_storage();
         }
         self.foreign_connections.end_subtransaction_level(0, false);
         self.tx().publish_changes(0, false);
@@ -79,6 +80,7 @@ impl TransactionControl for Session {
         drop(actions);
         self.catalog.on_savepoint_rollback();
         self.end_settings_level(level as u32 + 1, false);
+        self.free_aborted_temporary_storage();
     }
 
     fn end_transaction_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()> {

@@ -9,6 +9,16 @@ use redoubt_txn::Interrupt;
 use std::sync::Arc;
 
 impl Session {
+    /// Frees the temporary tables that an aborted transaction or subtransaction has created. They may have filled the
+    /// disk, so this does not wait for the periodic sweep, which will retry after a failure.
+    pub(crate) fn free_aborted_temporary_storage(&self) {
+        if self.txn.get().is_some_and(|txn| txn.has_used_temp_objects())
+            && let Err(error) = self.info.shared.engine.free_dead_temporary_storage()
+        {
+            tracing::warn!(error = error.message(), "the storage of temporary tables was not freed");
+        }
+    }
+
     /// Drops the session's temporary objects when it ends, and frees its temporary schema for another session.
     pub(crate) fn drop_temporary_objects(&mut self) {
         if self.state.temporary_objects.schema_name().is_none() {

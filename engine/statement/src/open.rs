@@ -7,7 +7,7 @@
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use redoubt_access::{Heap, TableId, ToastOptions};
-use redoubt_buffer::RelNode;
+use redoubt_buffer::{Fork, RelNode};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::{CatalogState, RelKind, Relation};
 use redoubt_error::{ErrorClass, PgError, PgResult};
@@ -158,6 +158,7 @@ impl StatementScope<'_> {
     /// Fails if a page cannot be written.
     pub fn create_new_heap(&self, table: Oid) -> PgResult<Arc<Heap>> {
         let relation = self.reopen_relation(table)?;
+        self.tx.check_not_other_session_temp(self, &relation)?;
         self.open_heap_by_rel_node(
             Ddl::new(self.store(), &self.search_path).create_new_storage(table)?,
             &relation,
@@ -170,6 +171,9 @@ impl StatementScope<'_> {
     /// # Errors
     /// Fails if a page cannot be read.
     pub fn table_block_count(&self, table: &Relation) -> PgResult<u32> {
+        if table.persistence.is_temporary() {
+            return Ok(self.temporary_block_count(table, Fork::Main));
+        }
         Ok(self.open_heap_by_rel_node(table.node, table)?.nblocks())
     }
 
@@ -179,17 +183,15 @@ impl StatementScope<'_> {
     /// # Errors
     /// Fails if a page cannot be read.
     pub fn toast_block_count(&self, table: &Relation) -> PgResult<u32> {
+        if table.persistence.is_temporary() {
+            return Ok(self.temporary_block_count(table, Fork::Overflow));
+        }
         self.open_heap_by_rel_node(table.node, table)?.toast_block_count()
     }
 
     fn open_heap_by_rel_node(&self, node: RelNode, relation: &Relation) -> PgResult<Arc<Heap>> {
         let database = if relation.class.relisshared { 0 } else { self.session_info().database };
-        let heap = self.engine().heap(node, TableId { database, relation: relation.oid })?;
-        // A table whose persistence changes gets new storage, so mark only the current storage.
-        if relation.persistence.is_temporary() && node == relation.node {
-            heap.mark_temporary();
-        }
-        Ok(heap)
+        self.engine().heap(node, TableId { database, relation: relation.oid })
     }
 
     /// Opens a table for the executor, using the session's cache if possible.

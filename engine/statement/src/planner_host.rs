@@ -60,6 +60,7 @@ impl PlannerHost for StatementScope<'_> {
     }
 
     fn relation_pages(&self, relation: &Relation) -> PgResult<u32> {
+        self.tx.check_not_other_session_temp(self, relation)?;
         self.table_block_count(relation)
     }
 

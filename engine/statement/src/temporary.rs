@@ -1,5 +1,5 @@
-//! A session's temporary schema, `pg_temp_N` (PostgreSQL's namespace.c). Its objects use ordinary catalog rows and
-//! ordinary pages of the volume. Only this session resolves them by name, and they are dropped when it ends.
+//! A session's temporary schema, `pg_temp_N` (PostgreSQL's namespace.c). Its objects use ordinary catalog rows,
+//! but their pages are on this instance only. Only this session resolves them by name, and they are dropped when it ends.
 //!
 //! N is unique among the server's sessions. When the session ends, the schema's row remains for the next session that
 //! gets the number, and its contents are dropped. The number is reused only if that succeeded, and only by sessions
@@ -8,8 +8,9 @@
 
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
+use redoubt_buffer::{Fork, RelKey};
 use redoubt_catalog::acl::Privileges;
-use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgNamespace;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -88,8 +89,7 @@ impl Transaction<'_> {
         let name = match self.state.temporary_objects.schema_name() {
             Some(name) => name,
             None => {
-                let number = self.session_info.shared.temp_schema_numbers.allocate(scope.catalog_lsn());
-                let name: Arc<str> = format!("{TEMP_SCHEMA_PREFIX}{number}").into();
+                let (number, name) = self.allocate_empty_temp_schema(scope)?;
                 *self.state.temporary_objects.schema_number_and_name.borrow_mut() =
                     Some((number, name.clone()));
                 name
@@ -99,6 +99,22 @@ impl Transaction<'_> {
         match scope.catalog().namespace_by_name(&name)? {
             Some(row) => Ok(row.oid),
             None => ddl.create_schema(&name, SCHEMA_OWNER, true),
+        }
+    }
+
+    /// Allocates a number whose schema is empty or does not exist. A schema with leftovers, as in a copy of a database,
+    /// keeps its number until the next start drops them.
+    fn allocate_empty_temp_schema(self, scope: &StatementScope<'_>) -> PgResult<(u32, Arc<str>)> {
+        let ddl = Ddl::new(scope.store(), &scope.search_path);
+        loop {
+            let number = self.session_info.shared.temp_schema_numbers.allocate(scope.catalog_lsn());
+            let name: Arc<str> = format!("{TEMP_SCHEMA_PREFIX}{number}").into();
+            let schema = scope.catalog().namespace_by_name(&name)?;
+            let contents =
+                schema.map(|row| ddl.find_dependents(ObjectAddress::new(class::NAMESPACE, row.oid)));
+            if contents.transpose()?.is_none_or(|contents| contents.is_empty()) {
+                return Ok((number, name));
+            }
         }
     }
 
@@ -154,6 +170,13 @@ impl StatementScope<'_> {
     /// The session's temporary schema, if it has one.
     pub fn session_temp_schema(&self) -> Option<Oid> {
         self.temporary_schema
+    }
+
+    /// Returns the length of a fork of any session's temporary table or index. It is 0 if this instance does not have
+    /// the storage: on a reader, after a crash, or because its session has just dropped it.
+    pub fn temporary_block_count(&self, relation: &redoubt_catalog::Relation, fork: Fork) -> u32 {
+        let storage = self.engine().space().relation_if_open(RelKey { node: relation.node, fork });
+        storage.map_or(0, |storage| storage.nblocks())
     }
 }
 

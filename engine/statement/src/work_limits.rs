@@ -24,6 +24,15 @@ pub fn remove_leftover_files(settings: &Settings) {
     }
 }
 
+/// Tells the storage of temporary tables where its file belongs, and how much memory the instance has.
+pub fn configure_temporary_tables(space: &redoubt_buffer::Space, settings: &Settings) {
+    let limit_pages = settings.int(Parameter::MemoryLimit) as usize * 1024 / redoubt_page::PAGE_BYTES;
+    space.configure_temporary_relations(
+        temp_file_directory(settings),
+        (limit_pages > 0).then_some(limit_pages),
+    );
+}
+
 /// Creates the temporary file space of a new session.
 pub(crate) fn new_work_space(settings: &Settings, process_id: i32) -> WorkSpace {
     WorkSpace::new(temp_file_directory(settings), process_id)

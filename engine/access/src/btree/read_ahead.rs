@@ -34,7 +34,8 @@ impl IndexPrefetcher {
         heap: Option<&Arc<Heap>>,
     ) {
         let (block, level) = tree.cached_root();
-        if !range.is_empty() && !self.is_full() {
+        // A batch fetches from the volume, which has no pages of temporary indexes.
+        if !range.is_empty() && !self.is_full() && !tree.pool().is_temporary() {
             self.0.push(PrefetchSearch {
                 tree: tree.clone(),
                 range,

@@ -154,9 +154,9 @@ impl HeapScan {
     }
 
     /// Lets storage filter the pages that are not cached, until the scan is rewound. The caller must still check every
-    /// row. Does nothing under SERIALIZABLE, where the scan must examine every version.
+    /// row. Does nothing under SERIALIZABLE, where the scan must examine every version, nor for a temporary table.
     pub fn enable_pushdown(&mut self, pushdown: &Pushdown) {
-        if self.snapshot.serializable_reader(self.heap.table).is_none() {
+        if !self.heap.is_temporary() && self.snapshot.serializable_reader(self.heap.table).is_none() {
             self.read_ahead.stop();
             self.filtered_pages = Some(PrefetchedFilteredPages::new(pushdown.clone()));
         }

@@ -119,7 +119,8 @@ impl Space {
         block: BlockNo,
         mut read: impl FnMut(&Page) -> PgResult<T>,
     ) -> PgResult<T> {
-        let (pool, id) = (self.pool(), self.block_page_id(relation, block)?);
+        let pool = relation.pool();
+        let id = self.block_page_id(relation, block)?;
         let Some(result) =
             PAGE_COPIES.with_borrow(|known| known.find((pool.inner.pool_id, id)).map(&mut read))
         else {

@@ -73,6 +73,10 @@ impl BufferPool {
     }
 
     fn start_batched_fetches(&self, ids: &[PageId], access: AccessHint) -> Vec<Arc<InFlightFetch>> {
+        // The kernel reads ahead in the file of temporary relations.
+        if self.is_temporary() {
+            return Vec::new();
+        }
         self.prefetch_from_file_cache(ids);
         let mut missing: Vec<PageId> =
             ids.iter().copied().filter(|id| !self.is_cached_locally(*id)).collect();

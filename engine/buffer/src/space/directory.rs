@@ -254,13 +254,34 @@ impl Directory {
         self.entries.insert(key, entry);
     }
 
+    /// Adds a temporary relation. The directory of those has no pages, so the entry has no place on one.
+    pub(super) fn insert_temporary(&mut self, relation: Arc<Relation>, creating_xid: u64) {
+        let key = relation.key();
+        let entry = DirectoryEntry {
+            root: relation.root(),
+            creating_xid,
+            dropping_xid: 0,
+            directory_page: relation.root(),
+            slot: 0,
+            relation: Some(relation),
+        };
+        self.insert(key, entry);
+    }
+
+    /// Records that transaction `dropper` has dropped a fork. Returns false if there is no such fork.
+    pub(super) fn mark_dropped(&mut self, key: RelKey, dropper: u64) -> bool {
+        let Some(creator) = self.find(key).map(|entry| entry.creating_xid) else { return false };
+        self.set_creating_and_dropping_xids(key, creator, dropper);
+        true
+    }
+
     pub(super) fn remove(&mut self, key: RelKey) {
         let entry = self.entries.remove(&key).expect("a relation is removed once");
         for item in entry.pending_transactions(key) {
             self.pending_transactions.remove(&item);
         }
         self.keys_by_root.remove(&entry.root);
-        self.pages_with_free_space.insert(self.page_positions[&entry.directory_page]);
+        self.pages_with_free_space.extend(self.page_positions.get(&entry.directory_page));
         self.removed_relations.extend((key.fork == Fork::Main).then_some(key.node));
     }
 
@@ -318,14 +339,16 @@ fn encode_entry(key: RelKey, root: PageId, creator: u64) -> [u8; ENTRY_BYTES] {
     item
 }
 
+pub(super) fn duplicate_storage_error(RelKey { node: RelNode(node), fork }: RelKey) -> PgError {
+    PgError::new(code::DUPLICATE_FILE, format!("relation storage {node} ({fork:?}) already exists"))
+}
+
 pub(super) fn create_relation(space: &Space, key: RelKey, creating_xid: u64) -> PgResult<Arc<Relation>> {
     let pool = &space.pool;
     // The allocator's lock comes before the directory's, and covers the directory's pages too.
     let mut allocator = space.allocator.lock();
     if space.directory.read().find(key).is_some() {
-        let RelKey { node: RelNode(node), fork } = key;
-        let message = format!("relation storage {node} ({fork:?}) already exists");
-        return Err(PgError::new(code::DUPLICATE_FILE, message));
+        return Err(duplicate_storage_error(key));
     }
     let directory_page = match page_with_free_space(space)? {
         Some(page) => page,
@@ -351,7 +374,7 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creating_xid: u64) -> 
     );
     mtr.commit();
     taking.finish(&mut allocator);
-    let relation = Arc::new(Relation::new(key, root));
+    let relation = Arc::new(Relation::new(key, pool.clone(), root));
     relation.set_extent(0, extent);
     let entry = DirectoryEntry {
         root,
@@ -428,8 +451,7 @@ pub(super) fn mark_dropped(space: &Space, key: RelKey, dropper: u64) -> PgResult
         &Op::PatchBytes { target, offset: DROPPING_XID_OFFSET as u16, bytes: &dropper.to_le_bytes() },
     );
     mtr.commit();
-    let mut directory = space.directory.write();
-    let creator = directory.find(key).expect("entries go under the allocator's lock").creating_xid;
-    directory.set_creating_and_dropping_xids(key, creator, dropper);
+    let is_found = space.directory.write().mark_dropped(key, dropper);
+    assert!(is_found, "entries go under the allocator's lock");
     Ok(())
 }

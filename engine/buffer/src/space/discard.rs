@@ -51,6 +51,10 @@ impl Space {
     /// # Errors
     /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
     pub fn truncate(&self, relation: &Relation, nblocks: BlockNo) -> PgResult<Lsn> {
+        if relation.temporary_owner().is_some() {
+            self.temporary.truncate(relation, nblocks);
+            return Ok(Lsn::ZERO);
+        }
         let _tail = relation.extension_lock.lock();
         let mut end = Lsn::ZERO;
         while relation.nblocks() > nblocks {
@@ -77,8 +81,7 @@ impl Space {
             // absent earlier.
             let _pins = (start..first)
                 .map(|block| {
-                    self.pool
-                        .pin_with_hint(relation.block_page_id_unchecked(&self.pool, block)?, AccessHint::Once)
+                    self.pool.pin_with_hint(relation.block_page_id_unchecked(block)?, AccessHint::Once)
                 })
                 .collect::<PgResult<Vec<_>>>()?;
             self.discard_blocks(relation, start..first, FIRST_BLOCK_OFFSET, &first.to_le_bytes())?
@@ -96,9 +99,8 @@ impl Space {
         offset: u16,
         bytes: &[u8],
     ) -> PgResult<Mtr<'_>> {
-        let pages = blocks
-            .map(|block| relation.block_page_id_unchecked(&self.pool, block))
-            .collect::<PgResult<Vec<_>>>()?;
+        let pages =
+            blocks.map(|block| relation.block_page_id_unchecked(block)).collect::<PgResult<Vec<_>>>()?;
         let root = self.pool.pin(relation.root())?;
         let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, DISCARD_MTR_LOG_BYTES)?;
         let root = self.latch_owner_and_discard(&mut mtr, &root, &pages);

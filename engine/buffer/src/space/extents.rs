@@ -18,6 +18,7 @@ use crate::space::relation::{
     extent_entry,
 };
 use crate::space::{BlockNo, EXTENT_PAGES, Space, corrupt_page_error};
+use crate::temporary::FIRST_TEMPORARY_PAGE;
 
 /// Extent numbers that one page of the free list holds.
 pub(super) const EXTENTS_PER_FREE_LIST_PAGE: u16 = ENTRIES_PER_MAP_PAGE as u16;
@@ -85,7 +86,8 @@ impl ExtentAllocation {
             taking.first_unused_extent += 1;
         }
         if taking.first_unused_extent > allocator.first_unused_extent {
-            let last = (taking.first_unused_extent * EXTENT_PAGES).checked_sub(1).and_then(PageId::try_new);
+            let last = (taking.first_unused_extent * EXTENT_PAGES).checked_sub(1);
+            let last = last.filter(|last| *last < FIRST_TEMPORARY_PAGE).map(PageId::new);
             let last =
                 last.ok_or_else(|| PgError::new(code::DISK_FULL, "the volume has no page numbers left"))?;
             pool.volume().reserve_pages(last)?;
@@ -156,19 +158,20 @@ impl ExtentAllocation {
 /// written before. The caller must hold the relation's `extension_lock`.
 pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) -> PgResult<bool> {
     let index = (u64::from(block) + 1) / EXTENT_PAGES;
-    if let Some(entry) = relation.extent(&space.pool, index)? {
+    if let Some(entry) = relation.extent(index)? {
         return Ok(entry & NEVER_WRITTEN_FLAG != 0);
     }
     let place = match ExtentMapLocation::from_extent_index(index) {
         Some(place) if block < BlockNo::MAX => place,
-        _ => {
-            let message = format!("cannot extend relation beyond {block} blocks");
-            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
-        }
+        _ => return Err(too_many_blocks_error(block)),
     };
     let entry = attach_extent(space, relation, place)?;
     relation.set_extent(index, entry);
     Ok(entry & NEVER_WRITTEN_FLAG != 0)
+}
+
+pub(super) fn too_many_blocks_error(nblocks: BlockNo) -> PgError {
+    PgError::new(code::PROGRAM_LIMIT_EXCEEDED, format!("cannot extend relation beyond {nblocks} blocks"))
 }
 
 /// Adds an extent to a relation in one MTR. It also allocates an extent for each extent map page that is missing on the
@@ -178,7 +181,7 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     let mut allocator = space.allocator.lock();
     let path = pin_extent_map_path(pool, relation, location)?;
     let missing = extent_map_path_slots(location).len() - path.len();
-    let recycling = next_recyclable_extent(pool, relation, &path[0])?;
+    let recycling = next_recyclable_extent(relation, &path[0])?;
     let mut taking = ExtentAllocation::plan(pool, &allocator, usize::from(recycling.is_none()) + missing)?;
     taking.map_entries.extend(recycling.map(|(_, extent)| extent));
     let mut new_maps = Vec::with_capacity(missing);
@@ -222,16 +225,12 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
 
 /// Returns the next extent that [`Space::truncate_leading_blocks`] has freed for reuse. The result is the extent's
 /// index within the relation and its number within the volume.
-fn next_recyclable_extent(
-    pool: &BufferPool,
-    relation: &Relation,
-    root: &PinnedPage,
-) -> PgResult<Option<(u32, u64)>> {
+fn next_recyclable_extent(relation: &Relation, root: &PinnedPage) -> PgResult<Option<(u32, u64)>> {
     let index = u32_at(root.read().special(), usize::from(RECYCLED_EXTENT_COUNT_OFFSET)) + 1;
     if u64::from(index) >= (u64::from(relation.first_block()) + 1) / EXTENT_PAGES {
         return Ok(None);
     }
-    Ok(relation.extent(pool, index.into())?.map(|entry| (index, entry & !NEVER_WRITTEN_FLAG)))
+    Ok(relation.extent(index.into())?.map(|entry| (index, entry & !NEVER_WRITTEN_FLAG)))
 }
 
 /// Returns the slot number to follow on each page of a relation's extent map, from the root page down to the entry at

@@ -15,12 +15,12 @@ impl Space {
         blocks: impl IntoIterator<Item = BlockNo>,
         access: AccessHint,
     ) {
-        self.pool.start_fetch(&Vec::from_iter(self.block_page_ids(relation, blocks)), access);
+        relation.pool().start_fetch(&Vec::from_iter(self.block_page_ids(relation, blocks)), access);
     }
 
     /// Whether a block is neither cached nor being fetched. Never blocks.
     pub fn must_fetch(&self, relation: &Relation, block: BlockNo) -> bool {
-        relation.cached_block_page_id(block).is_none_or(|id| self.pool.needs_read_io(id))
+        relation.cached_block_page_id(block).is_none_or(|id| relation.pool().needs_read_io(id))
     }
 
     /// Returns the page IDs of the given blocks. It skips blocks that do not exist, or whose extent map page cannot be
@@ -52,15 +52,17 @@ impl Space {
         let id = self.block_page_id(relation, block)?;
         if let Ok(pin) = relation
             .read_stats
-            .count_block_hit_or_read(|| self.pool.pin_cached(id, AccessHint::Normal).ok_or(()))
+            .count_block_hit_or_read(|| relation.pool().pin_cached(id, AccessHint::Normal).ok_or(()))
         {
             return Ok(pin);
         }
         if self.must_fetch(relation, block)
-            && let window @ 1.. = ahead.grow_window(&self.pool)
+            && let window @ 1.. = ahead.grow_window(relation.pool())
         {
             let blocks = following.take(window).chain([block]);
-            self.pool.fetch_ahead(&Vec::from_iter(self.block_page_ids(relation, blocks)), AccessHint::Normal);
+            relation
+                .pool()
+                .fetch_ahead(&Vec::from_iter(self.block_page_ids(relation, blocks)), AccessHint::Normal);
         }
         self.pin(relation, block)
     }

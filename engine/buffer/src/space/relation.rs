@@ -21,6 +21,7 @@ use redoubt_page::{Page, PageId};
 use crate::fields::{u32_at, u64_at};
 use crate::kinds;
 use crate::pool::BufferPool;
+use crate::space::control::CONTROL_PAGE;
 use crate::space::{BlockNo, EXTENT_PAGES, RelKey, RelNode, Space, corrupt_page_error};
 
 pub(super) const DIRECT_SLOT_COUNT: u64 = 48;
@@ -47,6 +48,10 @@ pub struct Relation {
     /// The fork's read statistics.
     pub read_stats: crate::RelationReadStats,
     key: RelKey,
+    pool: BufferPool,
+    /// The backend that owns the relation, if it is temporary.
+    temporary_owner: Option<u32>,
+    /// The root page. A temporary relation has none, and names the control page instead.
     root: PageId,
     nblocks: AtomicU32,
     /// The high-water mark: blocks with this number or a higher one were never written in this relation.
@@ -94,9 +99,11 @@ impl ExtentMapLocation {
 }
 
 impl Relation {
-    pub(super) fn new(key: RelKey, root: PageId) -> Self {
+    pub(super) fn new(key: RelKey, pool: BufferPool, root: PageId) -> Self {
         Self {
             key,
+            pool,
+            temporary_owner: None,
             root,
             nblocks: AtomicU32::new(0),
             high_water_mark: AtomicU32::new(0),
@@ -107,8 +114,24 @@ impl Relation {
         }
     }
 
-    pub(super) fn reload(&self, pool: &BufferPool) -> PgResult<()> {
-        self.load(&pool.pin(self.root)?.read())
+    pub(super) fn temporary(key: RelKey, pool: BufferPool, owner: u32) -> Self {
+        Self { temporary_owner: Some(owner), ..Self::new(key, pool, CONTROL_PAGE) }
+    }
+
+    /// Returns the pool that holds the relation's pages. They must be pinned and changed through this pool.
+    #[inline]
+    pub fn pool(&self) -> &BufferPool {
+        &self.pool
+    }
+
+    /// Returns the ID of the backend that owns the relation, if it is temporary.
+    #[inline]
+    pub fn temporary_owner(&self) -> Option<u32> {
+        self.temporary_owner
+    }
+
+    pub(super) fn reload(&self) -> PgResult<()> {
+        self.load(&self.pool.pin(self.root)?.read())
     }
 
     /// Loads the relation's length, and the extents that are listed directly in its root page. The page must be
@@ -172,37 +195,33 @@ impl Relation {
     }
 
     #[inline]
-    pub(super) fn block_page_id(&self, pool: &BufferPool, block: BlockNo) -> PgResult<PageId> {
+    pub(super) fn block_page_id(&self, block: BlockNo) -> PgResult<PageId> {
         if block >= self.nblocks() {
-            self.check_read_past_cached_length(pool, block)?;
+            self.check_read_past_cached_length(block)?;
         }
-        self.block_page_id_unchecked(pool, block)
+        self.block_page_id_unchecked(block)
     }
 
     /// Checks whether a block beyond the cached length of the relation may be read. That is legitimate on a reader
     /// instance in two cases. First, other pages can point to a new block before the length has been reloaded. Second,
     /// vacuum can truncate empty blocks that a running scan still reads, even after the reader has been promoted.
     #[cold]
-    fn check_read_past_cached_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
+    fn check_read_past_cached_length(&self, block: BlockNo) -> PgResult<()> {
         // The writer publishes lengths under this lock.
         let _tail = self.extension_lock.lock();
-        if pool.is_replaying() {
-            self.reload(pool)?;
+        if self.pool.is_replaying() {
+            self.reload()?;
         }
-        let end = if pool.has_replayed_log() { self.high_water_mark() } else { self.nblocks() };
+        let end = if self.pool.has_replayed_log() { self.high_water_mark() } else { self.nblocks() };
         if block < end { Ok(()) } else { Err(self.no_such_block(block)) }
     }
 
     /// Returns the relation's blocks among the sorted `pages`, each with its index in `pages`. The cost is linear in
     /// the number of extents.
-    pub fn find_blocks_for_pages(
-        &self,
-        pool: &BufferPool,
-        pages: &[PageId],
-    ) -> PgResult<Vec<(usize, BlockNo)>> {
+    pub fn find_blocks_for_pages(&self, pages: &[PageId]) -> PgResult<Vec<(usize, BlockNo)>> {
         let (blocks, mut found) = (u64::from(self.first_block())..u64::from(self.nblocks()), Vec::new());
         for index in (blocks.start + 1) / EXTENT_PAGES..=blocks.end / EXTENT_PAGES {
-            let Some(extent) = self.extent(pool, index)? else { continue };
+            let Some(extent) = self.extent(index)? else { continue };
             let first = (extent & !NEVER_WRITTEN_FLAG) * EXTENT_PAGES;
             let [start, end] =
                 [first, first + EXTENT_PAGES].map(|bound| pages.partition_point(|page| page.get() < bound));
@@ -221,18 +240,18 @@ impl Relation {
     }
 
     #[inline]
-    pub(super) fn block_page_id_unchecked(&self, pool: &BufferPool, block: BlockNo) -> PgResult<PageId> {
+    pub(super) fn block_page_id_unchecked(&self, block: BlockNo) -> PgResult<PageId> {
         let position = u64::from(block) + 1;
-        let extent = self.extent(pool, position / EXTENT_PAGES)?.ok_or_else(|| self.no_such_block(block))?;
+        let extent = self.extent(position / EXTENT_PAGES)?.ok_or_else(|| self.no_such_block(block))?;
         Ok(PageId::new((extent & !NEVER_WRITTEN_FLAG) * EXTENT_PAGES + position % EXTENT_PAGES))
     }
 
     /// Returns the map entry of the relation's `index`th extent, including the `NEVER_WRITTEN_FLAG` bit, or `None` if
     /// the relation does not have that extent yet.
     #[inline]
-    pub(super) fn extent(&self, pool: &BufferPool, index: u64) -> PgResult<Option<u64>> {
+    pub(super) fn extent(&self, index: u64) -> PgResult<Option<u64>> {
         match self.extents.get(index) {
-            0 => self.load_extent(pool, index),
+            0 => self.load_extent(index),
             entry => Ok(Some(entry)),
         }
     }
@@ -241,12 +260,23 @@ impl Relation {
         self.extents.set(index, entry);
     }
 
+    /// Removes the `index`th extent from a temporary relation, and returns it.
+    pub(super) fn take_extent(&self, index: u64) -> Option<u64> {
+        let extent = Some(self.extents.get(index)).filter(|extent| *extent != 0)?;
+        self.extents.set(index, 0);
+        Some(extent)
+    }
+
     /// Reads the extent map page that has the entry of the `index`th extent, and caches all of that page's entries.
     #[cold]
-    fn load_extent(&self, pool: &BufferPool, index: u64) -> PgResult<Option<u64>> {
+    fn load_extent(&self, index: u64) -> PgResult<Option<u64>> {
+        // A temporary relation's extents are all in the cache.
+        if self.temporary_owner.is_some() {
+            return Ok(None);
+        }
         let Some(place) = ExtentMapLocation::from_extent_index(index) else { return Ok(None) };
-        let Some((map, slot)) = self.locate_map_page(pool, place)? else { return Ok(None) };
-        let pin = pool.pin(map)?;
+        let Some((map, slot)) = self.locate_map_page(place)? else { return Ok(None) };
+        let pin = self.pool.pin(map)?;
         let page = pin.read();
         if map != self.root && page.kind() != kinds::EXTENT_MAP {
             return Err(corrupt_page_error(map, "it is not an extent map"));
@@ -265,13 +295,9 @@ impl Relation {
 
     /// Returns the page and slot that hold, or will hold, the entry at `location` in the relation's extent map. Returns
     /// `None` if that page of the map does not exist yet.
-    pub(super) fn locate_map_page(
-        &self,
-        pool: &BufferPool,
-        location: ExtentMapLocation,
-    ) -> PgResult<Option<(PageId, u16)>> {
+    pub(super) fn locate_map_page(&self, location: ExtentMapLocation) -> PgResult<Option<(PageId, u16)>> {
         let child = |page: PageId, slot: u16| -> PgResult<Option<PageId>> {
-            let pin = pool.pin(page)?;
+            let pin = self.pool.pin(page)?;
             let guard = pin.read();
             if slot >= guard.slot_count() {
                 return Ok(None);

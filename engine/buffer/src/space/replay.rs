@@ -15,7 +15,7 @@ impl Space {
     /// # Errors
     /// Fails if the relation's root page cannot be read.
     pub fn reload_relation_bounds(&self, relation: &Relation) -> PgResult<()> {
-        relation.reload(&self.pool)
+        relation.reload()
     }
 
     /// Updates the in-memory state after records were applied to the `changed` pages (sorted). It must be called before
@@ -32,7 +32,7 @@ impl Space {
         let pages = directory::read_changed_pages(self, changed)?;
         let added = if pages.is_empty() { Vec::new() } else { self.directory.write().update(pages)? };
         let resized = self.directory.read().open_relations_with_roots(changed);
-        resized.iter().try_for_each(|relation| relation.reload(&self.pool))?;
+        resized.iter().try_for_each(|relation| relation.reload())?;
         Ok(added)
     }
 }

@@ -4,7 +4,7 @@
 //! list, and the last one removes the directory entry together with the root. A crash in between leaves a shorter
 //! relation, which the next sweep continues to free.
 
-use parking_lot::MutexGuard;
+use parking_lot::{MutexGuard, RwLock};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PageId};
 
@@ -13,6 +13,7 @@ use crate::kinds;
 use crate::latch::PinnedPage;
 use crate::mtr::{LatchHandle, Mtr};
 use crate::space::control::{self, patch_u64};
+use crate::space::directory::Directory;
 use crate::space::extents::{Allocator, EXTENTS_PER_FREE_LIST_PAGE};
 use crate::space::relation::{DIRECT_SLOT_COUNT, NEVER_WRITTEN_FLAG, SINGLE_INDIRECT_SLOTS, extent_entry};
 use crate::space::{EXTENT_PAGES, Fork, RelKey, Space};
@@ -38,35 +39,46 @@ pub(super) fn free_dead_relations(
     max_unsettled: usize,
     fate: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,
 ) -> PgResult<usize> {
+    sweep_directory(&space.directory, max_unsettled, fate, &|key| free_fork_and_dependents(space, key))
+}
+
+/// Does the work of [`free_dead_relations`] for the directory of permanent or of temporary relations. `free` frees a
+/// fork and its dependents, and returns how many there were.
+pub(super) fn sweep_directory(
+    directory: &RwLock<Directory>,
+    max_unsettled: usize,
+    fate: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,
+    free: &dyn Fn(RelKey) -> PgResult<usize>,
+) -> PgResult<usize> {
     let (mut xid, mut unsettled, mut freed) = (0, 0, 0);
     while unsettled < max_unsettled {
-        let Some(next) = space.directory.read().next_pending_xid(xid) else { break };
+        let Some(next) = directory.read().next_pending_xid(xid) else { break };
         xid = next;
         let fate = fate(xid)?;
         if fate == TransactionOutcome::Pending {
             unsettled += 1;
             continue;
         }
-        let keys = space.directory.read().uncommitted_forks(xid);
+        let keys = directory.read().uncommitted_forks(xid);
         for key in keys {
-            let is_unowned = space.directory.write().apply_transaction_outcome(key, xid, fate);
+            let is_unowned = directory.write().apply_transaction_outcome(key, xid, fate);
             if is_unowned {
-                freed += free_fork_and_dependents(space, key)?;
+                freed += free(key)?;
             }
         }
     }
     Ok(freed)
 }
 
-/// Frees a relation fork. Freeing the main fork also frees the others, because they have no creating transaction of
-/// their own. The main fork is freed last, so that a crash in between does not leak the others.
 fn free_fork_and_dependents(space: &Space, key: RelKey) -> PgResult<usize> {
-    let forks = if key.fork == Fork::Main { &Fork::ALL[..] } else { &[key.fork] };
-    let mut freed = 0;
-    for &fork in forks.iter().rev() {
-        freed += usize::from(free_relation(space, RelKey { fork, ..key })?);
-    }
-    Ok(freed)
+    fork_and_dependents(key).try_fold(0, |freed, key| Ok(freed + usize::from(free_relation(space, key)?)))
+}
+
+/// Returns the forks that are freed with `key`. Freeing the main fork also frees the others, because they have no
+/// creating transaction of their own. The main fork comes last, so that a crash in between does not leak the others.
+pub(super) fn fork_and_dependents(key: RelKey) -> impl Iterator<Item = RelKey> {
+    let forks = Fork::ALL.into_iter().rev().filter(move |fork| key.fork == Fork::Main || *fork == key.fork);
+    forks.map(move |fork| RelKey { fork, ..key })
 }
 
 /// Frees a relation fork, if it exists.

@@ -108,7 +108,7 @@ impl Ddl<'_> {
             class.relfilenode = 0;
         } else if !partitioned {
             let kind = self.index_kind(new.method)?;
-            self.store.create_storage(RelNode(oid), oid, Some(kind))?;
+            self.store.create_storage(RelNode(oid), oid, Some(kind), table.persistence)?;
         }
         self.insert(&class)?;
         for (at, column) in relation.columns.iter().enumerate() {

@@ -92,7 +92,7 @@ impl Ddl<'_> {
         let (array, row_type) =
             if has_row_type(new.kind) { (self.allocate_oid()?, self.allocate_oid()?) } else { (0, 0) };
         if has_storage(new.kind) {
-            self.store.create_storage(RelNode(oid), oid, None)?;
+            self.store.create_storage(RelNode(oid), oid, None, new.persistence)?;
         }
         // If two transactions concurrently create tables with the same name, the second fails on the row type, as in
         // PostgreSQL.
@@ -329,7 +329,7 @@ impl Ddl<'_> {
             RelKind::Index => Some(self.index_kind(relation.class.relam)?),
             _ => None,
         };
-        self.store.create_storage(node, oid, kind)?;
+        self.store.create_storage(node, oid, kind, relation.persistence)?;
         Ok(node)
     }
 

@@ -32,6 +32,7 @@ impl MajorUpgrade {
                     system_rel_node(database, index.oid),
                     index.oid,
                     Some(IndexKind::BTree),
+                    crate::RelPersistence::Permanent,
                 )?;
             }
             for (id, row) in matching_rows(store, old, |_| true)? {

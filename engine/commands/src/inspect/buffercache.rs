@@ -141,7 +141,7 @@ fn relation_blocks_among_pages(
     pages: &[PageId],
 ) -> PgResult<Vec<(usize, u32)>> {
     let relation = tx.session_info.shared.engine.space().relation(key)?;
-    relation.map_or(Ok(Vec::new()), |relation| relation.find_blocks_for_pages(buffer_pool(tx), pages))
+    relation.map_or(Ok(Vec::new()), |relation| relation.find_blocks_for_pages(pages))
 }
 
 fn evict_pages(tx: Transaction<'_>, pages: &[PageId]) -> Vec<Datum> {

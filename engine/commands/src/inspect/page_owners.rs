@@ -26,7 +26,7 @@ pub fn describe_pages(tx: Transaction<'_>, pages: &[PageId]) -> PgResult<Vec<Opt
                     Fork::Visibility => "the visibility map of ",
                     Fork::Overflow => "the TOASTed values of ",
                 };
-                for (index, block) in relation.find_blocks_for_pages(engine.pool(), pages)? {
+                for (index, block) in relation.find_blocks_for_pages(pages)? {
                     let name = &*class.relname;
                     owners[index] = Some(match class.relisshared {
                         true => format!("block {block} of {part}{name}"),

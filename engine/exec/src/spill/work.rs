@@ -1,10 +1,11 @@
 //! Limits and accounting for a statement's memory and temporary files.
 
 use super::store_file::ResultFiles;
+use redoubt_buffer::{create_unlinked_file, temporary_file_error};
 use redoubt_crypto::ScratchFile;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -116,17 +117,7 @@ impl WorkLimits {
     pub fn make_file(&self, block_bytes: usize) -> PgResult<TempFile> {
         let files = &self.space.files;
         let file_number = files.next_file_number.fetch_add(1, Ordering::Relaxed);
-        let path = files.directory.join(files.file_name(file_number));
-        let open = || OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path);
-        let opened = match open() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                fs::create_dir_all(&files.directory).and_then(|()| open())
-            }
-            other => other,
-        };
-        let file = opened
-            .and_then(|file| fs::remove_file(&path).map(|()| file))
-            .map_err(|error| file_error(&error, "create"))?;
+        let file = create_unlinked_file(&files.directory, &files.file_name(file_number))?;
         Ok(TempFile {
             file: ScratchFile::new(file, block_bytes),
             file_number,
@@ -319,7 +310,7 @@ impl TempFile {
     /// # Errors
     /// `53100` and other file system errors.
     pub fn write(&self, block: u64, bytes: &[u8]) -> PgResult<()> {
-        self.file.write(block, bytes).map_err(|error| file_error(&error, "write to"))
+        self.file.write(block, bytes).map_err(|error| temporary_file_error(&error, "write to"))
     }
 
     /// Reads a block. `bytes` must have the length that was written.
@@ -327,7 +318,7 @@ impl TempFile {
     /// # Errors
     /// Fails if the file cannot be read.
     pub fn read(&self, block: u64, bytes: &mut [u8]) -> PgResult<()> {
-        self.file.read(block, bytes).map_err(|error| file_error(&error, "read from"))
+        self.file.read(block, bytes).map_err(|error| temporary_file_error(&error, "read from"))
     }
 
     /// Returns the file's length in bytes.
@@ -359,12 +350,6 @@ impl Drop for TempFile {
             removed.unlogged_files.push((self.file_number, self.bytes));
         }
     }
-}
-
-/// Converts a file system error into the error reported to the client.
-fn file_error(error: &io::Error, action: &str) -> PgError {
-    let code = if error.kind() == io::ErrorKind::StorageFull { code::DISK_FULL } else { code::IO_ERROR };
-    PgError::new(code, format!("could not {action} temporary file: {error}"))
 }
 
 /// Returns the in-memory size of a row.

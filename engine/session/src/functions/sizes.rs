@@ -46,6 +46,9 @@ fn main_fork_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if !relation.has_storage() {
         return Ok(0);
     }
+    if relation.persistence.is_temporary() {
+        return Ok(env.scope.temporary_block_count(relation, redoubt_buffer::Fork::Main).into());
+    }
     if relation.kind.is_index() {
         return match env.catalog.index_by_oid(relation.oid)? {
             Some(index) => Ok(i64::from(index.open(env.scope.engine())?.nblocks())),
