@@ -1,8 +1,8 @@
-//! A checkpoint of the states of all segments of a shard, stored in a control file. Each new log chunk then has to
-//! repeat only the states that differ from the checkpoint.
+//! A checkpoint of the states of all segments of a shard, stored in a control file. Each slot and each new log chunk then
+//! has to repeat only the states that differ from the checkpoint.
 //!
-//! A checkpoint is durable before a chunk refers to it. A chunk can also be read with a later checkpoint than the one
-//! it refers to, because a checkpoint contains only state that was already in the log.
+//! A checkpoint is durable before a slot or a chunk refers to it. Those can also be read with a later checkpoint. What it
+//! adds to them is then like the part of a torn write that has survived.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use redoubt_io::Storage;
 
 use crate::log::block::trailer_bytes;
 use crate::log::bytes::u64_at;
-use crate::state::{NodeState, encode_state};
+use crate::state::{NodeState, StateHeader, encode_state};
 
 const CHECKPOINT_FILE_NAME: &str = "segments";
 /// The size of the header: the log's ID and the checkpoint's number.
@@ -48,33 +48,53 @@ impl Checkpoint {
         log_id: u64,
         cipher: Option<Cipher>,
     ) -> io::Result<()> {
-        let mut plain = Vec::new();
-        for node in &self.nodes {
-            let states = node.segments.values().map(|state| (&state.control, Some(state.start_lsns)));
-            let items = encode_state(node.store_id_and_sequence, 0, states).concat();
-            plain.extend((items.len() as u64).to_le_bytes());
-            plain.extend(items);
-        }
+        let encode = |node: &NodeState| encode_state(StateHeader::default(), node.segments.values());
         let head = [log_id, self.sequence_number].map(u64::to_le_bytes).concat();
-        let mut body = zstd::bulk::compress(&plain, 1)?;
-        body.resize(body.len() + trailer_bytes(cipher.as_ref()), 0);
-        cipher.inspect(|cipher| cipher.encrypt(&head, &mut body));
+        let body = pack_states(&head, &Vec::from_iter(self.nodes.iter().map(encode)), cipher)?;
         storage.write_control(CHECKPOINT_FILE_NAME, &[head, body].concat()).await
     }
 
     fn decode(mut bytes: Vec<u8>, log_id: u64, cipher: Option<Cipher>) -> Option<Self> {
-        let (head, mut body) =
+        let (head, body) =
             bytes.split_at_mut_checked(HEADER_BYTES).filter(|(head, _)| u64_at(head, 0) == log_id)?;
-        if let Some(cipher) = cipher {
-            body = cipher.decrypt(head, body).ok()?;
-        }
-        let plain = zstd::decode_all(&*body).ok()?;
-        let (mut rest, mut nodes) = (&plain[..], Vec::new());
-        while let Some(length) = rest.split_off(..8) {
-            let mut node = NodeState::default();
-            node.apply_items(rest.split_off(..u64_at(length, 0) as usize)?).ok()?;
-            nodes.push(node);
-        }
+        let nodes = unpack_states(head, body, cipher)?;
         Some(Self { sequence_number: u64_at(head, 8), nodes, segment_states_rewritten: 0 })
     }
+}
+
+/// Joins the parts of all nodes' encoded states, compresses them, and encrypts them with `context` as associated data.
+pub(crate) fn pack_states(
+    context: &[u8],
+    states: &[Vec<Vec<u8>>],
+    cipher: Option<Cipher>,
+) -> io::Result<Vec<u8>> {
+    let mut plain = Vec::new();
+    for parts in states {
+        plain.extend(parts.iter().map(|part| part.len() as u64).sum::<u64>().to_le_bytes());
+        parts.iter().for_each(|part| plain.extend_from_slice(part));
+    }
+    let mut body = zstd::bulk::compress(&plain, 1)?;
+    body.resize(body.len() + trailer_bytes(cipher.as_ref()), 0);
+    cipher.inspect(|cipher| cipher.encrypt(context, &mut body));
+    Ok(body)
+}
+
+/// Decodes the result of [`pack_states`]. Returns `None` if it is malformed.
+pub(crate) fn unpack_states(
+    context: &[u8],
+    mut body: &mut [u8],
+    cipher: Option<Cipher>,
+) -> Option<Vec<NodeState>> {
+    if let Some(cipher) = cipher {
+        body = cipher.decrypt(context, body).ok()?;
+    }
+    let plain = zstd::decode_all(&*body).ok()?;
+    let mut rest = &plain[..];
+    let mut nodes = Vec::new();
+    while let Some(length) = rest.split_off(..8) {
+        let mut node = NodeState::default();
+        node.apply_items(rest.split_off(..u64_at(length, 0) as usize)?).ok()?;
+        nodes.push(node);
+    }
+    Some(nodes)
 }

@@ -24,8 +24,8 @@ pub enum ShardError {
     /// The storage already contains a shard.
     #[error("a shard exists here already")]
     AlreadyExists,
-    /// Startup needs a new log chunk, and can neither free one nor create one.
-    #[error("the shard cannot be opened: its log and its disk are full; free some disk space")]
+    /// The slots' file is missing and cannot be created, or a checkpoint is needed and cannot be written.
+    #[error("the state of the shard cannot be saved, because the disk is full; free some disk space")]
     DiskFull,
     /// The shard's identity or its nodes' persisted state is damaged or has an unsupported version.
     #[error("the shard cannot be opened: {0}")]

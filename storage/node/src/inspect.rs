@@ -11,7 +11,6 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId, apply, decode_record_prefix, describe, describe_page};
 use redoubt_protocol::NodeId;
 
-use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
 use crate::log::batch_directory::decode_batches;
 use crate::log::block::{BlockKind, SECTOR_BYTES, block_bytes};
@@ -19,7 +18,8 @@ use crate::log::error::LogError;
 use crate::log::open::ScannedChunk;
 use crate::log::ring::{Chunk, Log};
 use crate::pages::store::{PageStore, StoreOptions};
-use crate::shard::{RecoveredNode, ShardIdentity, ShardOptions, recover_node_state};
+use crate::saved_state::{RecoveredNode, SavedState};
+use crate::shard::{ShardIdentity, ShardOptions};
 use crate::state::SegmentState;
 
 /// A shard's files, opened read-only for inspection.
@@ -29,7 +29,7 @@ pub struct Inspector<S: Storage> {
     cipher: Option<Cipher>,
     log: Log<S>,
     scanned_chunks: Vec<ScannedChunk>,
-    checkpoint: Checkpoint,
+    has_slots: bool,
 }
 
 /// Returns each page in an unencrypted page file with the offset of its image, to find the pages affected by a bad
@@ -54,11 +54,11 @@ impl<S: Storage> Inspector<S> {
     /// # Errors
     /// `NotFound`, or when the storage fails.
     pub async fn open(storage: Rc<S>, cipher: Option<Cipher>) -> Result<Self, ShardError> {
-        let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::NotFound)?;
+        let (identity, has_slots) =
+            ShardIdentity::read_with_slots_flag(&*storage).await?.ok_or(ShardError::NotFound)?;
         let shape = identity.log_config(&ShardOptions { cipher, ..ShardOptions::default() });
         let (log, scanned_chunks) = Log::open(Rc::clone(&storage), shape).await?;
-        let checkpoint = Checkpoint::read(&*storage, identity.log_id, cipher).await?;
-        Ok(Self { storage, identity, cipher, log, scanned_chunks, checkpoint })
+        Ok(Self { storage, identity, cipher, log, scanned_chunks, has_slots })
     }
 
     /// Returns the nodes that this shard hosts.
@@ -72,11 +72,7 @@ impl<S: Storage> Inspector<S> {
     /// When there is no such node, or the storage fails.
     pub async fn has_segment_for_page(&mut self, node: NodeId, page: PageId) -> Result<bool, ShardError> {
         let slot = self.slot_of_node(node)?;
-        Ok(find_segment(
-            &recover_node_state(&self.log, &mut self.scanned_chunks, &self.checkpoint, node, slot).await?,
-            page,
-        )
-        .is_ok())
+        Ok(find_segment(&self.recover_node(slot).await?, page).is_ok())
     }
 
     /// Returns the page and LSN of every record of which the log has an intact copy.
@@ -113,8 +109,7 @@ impl<S: Storage> Inspector<S> {
         upto: Option<Lsn>,
     ) -> Result<String, ShardError> {
         let slot = self.slot_of_node(node)?;
-        let memory =
-            recover_node_state(&self.log, &mut self.scanned_chunks, &self.checkpoint, node, slot).await?;
+        let memory = self.recover_node(slot).await?;
         let (pg, segment) = find_segment(&memory, page)?;
         let mut text = describe_segment(node, segment);
         let (name, store_id) = self.identity.store_file_and_id(slot);
@@ -145,7 +140,7 @@ impl<S: Storage> Inspector<S> {
             text.push_str("there is no image of this page yet\n");
             Page::never_written(page)
         });
-        let upto = upto.unwrap_or_else(|| self.highest_persisted_vdl(node, slot, &memory, segment));
+        let upto = upto.unwrap_or_else(|| self.highest_persisted_vdl(node, slot, segment));
         self.describe_replay(&mut text, slot, pg, segment, image, upto).await?;
         Ok(text)
     }
@@ -195,19 +190,9 @@ impl<S: Storage> Inspector<S> {
     }
 
     /// Returns the highest VDL that the node has persisted, either in its segment state or with later records.
-    fn highest_persisted_vdl(
-        &self,
-        node: NodeId,
-        slot: usize,
-        recovered: &RecoveredNode,
-        segment: &SegmentState,
-    ) -> Lsn {
+    fn highest_persisted_vdl(&self, node: NodeId, slot: usize, segment: &SegmentState) -> Lsn {
         let mut vdl = segment.start_lsns.persisted_vdl;
-        let recent = self
-            .scanned_chunks
-            .iter()
-            .filter(|chunk| recovered.state_log_generation.is_none_or(|since| chunk.generation >= since));
-        for chunk in recent {
+        for chunk in &self.scanned_chunks {
             let blocks =
                 chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::Records);
             let all = blocks
@@ -238,6 +223,12 @@ impl<S: Storage> Inspector<S> {
             let _ = writeln!(text, "the log of node {node} holds no record from {from} to {upto}");
         }
         Ok(text)
+    }
+
+    async fn recover_node(&mut self, slot: usize) -> Result<RecoveredNode, ShardError> {
+        let mut saved =
+            SavedState::recover(&*self.storage, &self.log, &mut self.scanned_chunks, self.has_slots).await?;
+        Ok(saved.nodes.swap_remove(slot))
     }
 
     fn slot_of_node(&self, node: NodeId) -> Result<usize, ShardError> {

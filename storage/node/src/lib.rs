@@ -15,8 +15,10 @@ mod lru;
 mod page_work;
 pub mod pages;
 mod placement;
+mod saved_state;
 mod shard;
 mod signal;
+mod slots;
 mod state;
 mod time_slice;
 
@@ -29,3 +31,4 @@ pub use shard::{
     RESERVED_CHUNKS, SalvageError, SalvagedShard, SalvagedVolume, Scheduler, Shard, ShardIdentity,
     ShardOptions,
 };
+pub use slots::SLOTS_FILE_NAME;

@@ -50,22 +50,21 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
-use redoubt_page::{PgId, VolumeEpoch};
-use redoubt_protocol::{CatchUp, NodeId, SegmentCore, SegmentId, SenderId, TruncationHistory};
+use redoubt_page::PgId;
+use redoubt_protocol::{CatchUp, NodeId, SegmentCore, SegmentId, SenderId};
 
 use crate::error::ShardError;
 use crate::inbox::{OutboundTransport, ShardCounters, ShardHandle};
 use crate::log::ring::Log;
 use crate::pages::store::{PageStore, StoreOptions};
 use crate::signal::Signal;
+use crate::slots::Slots;
 
 pub use create::ShardIdentity;
 pub use pacing::Scheduler;
-pub(crate) use recovery::{RecoveredNode, recover_node_state};
 pub use salvage::{SalvageError, SalvagedShard, SalvagedVolume};
 
 /// Options for a shard. The parameters that are fixed at creation are stored in its `ShardIdentity`.
@@ -125,8 +124,8 @@ impl ShardOptions {
     }
 }
 
-/// The number of log chunks that are not available for the writers' records. They are kept free because a restarting
-/// node and the volume's recovery have to write to the log before any space can be freed.
+/// The number of log files that are kept free for the records without which a full disk cannot be freed: the copies of
+/// a recovery, and those of a writer that is freeing space (README, rule 6).
 pub const RESERVED_CHUNKS: usize = 2;
 
 /// The placeholder address used as both sender and destination for messages between storage nodes of the same shard.
@@ -142,9 +141,6 @@ struct Node<S: Storage> {
     segments: RefCell<BTreeMap<SegmentId, SegmentCore>>,
     /// This node's segment for each protection group.
     segment_by_group: RefCell<BTreeMap<PgId, SegmentId>>,
-    /// The truncation histories (LSN ranges that recoveries truncated) that this node has already written to the
-    /// current log chunk, by volume epoch.
-    logged_histories: RefCell<BTreeMap<VolumeEpoch, Arc<TruncationHistory>>>,
     /// Whether the page store is damaged beyond use, so that all its pages must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
     /// While the page store is lost, the commit that it would need in order to be trusted after a restart.
@@ -164,7 +160,7 @@ pub struct Shard<S: Storage> {
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,
     checkpoint: RefCell<crate::checkpoint::Checkpoint>,
-    is_running: Cell<bool>,
+    slots: Slots<S::Log>,
     is_closed: Cell<bool>,
     handle: ShardHandle,
     outbound_transport: Box<dyn OutboundTransport>,
@@ -207,7 +203,6 @@ impl<S: Storage> Shard<S> {
     /// # Errors
     /// When the log or a page store fails. What is durable can then be known only by rereading the disk.
     pub async fn run(self) -> Result<(), ShardError> {
-        self.is_running.set(true);
         self.update_lost_store_count();
         let (write, mut read, mut background) =
             (pin!(self.write_loop()), pin!(self.read_loop()), pin!(self.background_loop()));
@@ -257,17 +252,5 @@ impl<S: Storage> Shard<S> {
         let hint = &self.node_index_hints_by_segment[usize::from(segment.get() as u8)];
         on_node(hint.get().into())
             .or_else(|| on_node(self.slot_of_segment(segment).inspect(|slot| hint.set(*slot as u8))?))
-    }
-
-    /// Starts a new log chunk, which begins with every node's state.
-    async fn start_new_log_chunk(&self) -> Result<(), ShardError> {
-        let mut states = self.encode_node_states().await?;
-        self.carry_over_truncation_histories(&mut states);
-        self.log.begin_generation(&states).await?;
-        self.coalesce_state.request_tail_segment_trim();
-        let in_use = self.log.chunks().len() as u64;
-        self.update_counters(|counters| counters.chunks_in_use = in_use);
-        self.background_loop_wakeup.set();
-        Ok(())
     }
 }

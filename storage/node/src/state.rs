@@ -1,10 +1,9 @@
-//! A node's persistent state apart from records: its segments' control state and LSNs, stored as items in log blocks.
+//! A node's persistent state apart from records: its segments' control state and LSNs, encoded as items.
 //!
-//! Every log chunk starts with all state that is not in the checkpoint, so startup needs to read only the newest chunk.
-//! An item that changes while the chunk is being filled is written again in full. There is one truncation history per
-//! volume epoch, so each history is stored once per node and chunk, and segments refer to it by its epoch.
+//! A slot, and the start of every log chunk, have all state that is not in the checkpoint. There is one truncation
+//! history per volume epoch, so each history is stored once per node, and segments refer to it by its epoch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use redoubt_page::{Lsn, VolumeEpoch};
@@ -16,6 +15,7 @@ const HISTORY_TAG: u8 = 1;
 const SEGMENT_TAG: u8 = 2;
 const PAGE_STORE_TAG: u8 = 3;
 const CHECKPOINT_TAG: u8 = 4;
+const SLOT_SEQUENCE_TAG: u8 = 5;
 /// The size of the header of an entry in a storage node's saved state: the entry's tag and length.
 const ITEM_HEADER_BYTES: usize = 5;
 /// The size of the fields that precede the control state in a segment item.
@@ -33,7 +33,15 @@ pub struct SegmentState {
     pub start_lsns: SegmentStartLsns,
 }
 
-/// A node's state, as recovered from the log.
+/// The parts of a node's state that belong to no segment. [`NodeState`] describes them.
+#[derive(Clone, Copy, Default)]
+pub struct StateHeader {
+    pub store_id_and_sequence: (u64, u64),
+    pub checkpoint_number: u64,
+    pub slot_sequence: u64,
+}
+
+/// A node's state, as recovered from a slot or the log.
 #[derive(Clone, Debug, Default)]
 pub struct NodeState {
     /// The node's segments.
@@ -44,6 +52,8 @@ pub struct NodeState {
     /// The number of the checkpoint (a control file of segment states) that holds the segments not listed in
     /// `segments`, or zero if there is none.
     pub checkpoint_number: u64,
+    /// The number of the last slot write that is known to have been durable.
+    pub slot_sequence: u64,
     pub(crate) histories: BTreeMap<VolumeEpoch, Arc<TruncationHistory>>,
 }
 
@@ -58,7 +68,7 @@ pub struct StateError(&'static str);
 pub const MISSING_HISTORY_ERROR: StateError = StateError("a segment's history is missing");
 
 /// Appends an item of a node's saved state that holds a truncation history.
-pub fn put_history_item(out: &mut Vec<u8>, history: &TruncationHistory) {
+fn put_history_item(out: &mut Vec<u8>, history: &TruncationHistory) {
     let mut item = Vec::with_capacity(8 + history.ranges().len() * 24);
     item.extend_from_slice(&history.epoch().get().to_le_bytes());
     for range in history.ranges() {
@@ -70,8 +80,8 @@ pub fn put_history_item(out: &mut Vec<u8>, history: &TruncationHistory) {
 }
 
 /// Appends a segment's state to `out`, as one item of a storage node's saved state. The segment's truncation history
-/// must precede it in the same log chunk.
-pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &SegmentStartLsns) {
+/// must precede it.
+fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &SegmentStartLsns) {
     let epoch = control.history.epoch();
     let mut item = Vec::with_capacity(512);
     let positions = [
@@ -91,10 +101,15 @@ pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &Segme
 
 /// Appends the item of a node's saved state that describes its page store: the store's ID and the sequence number of
 /// its last commit.
-pub fn put_page_store_item(out: &mut Vec<u8>, store: (u64, u64)) {
+fn put_page_store_item(out: &mut Vec<u8>, store: (u64, u64)) {
     let mut item = store.0.to_le_bytes().to_vec();
     item.extend_from_slice(&store.1.to_le_bytes());
     put_tagged_item(out, PAGE_STORE_TAG, &item);
+}
+
+/// Appends the item that says that the slot write with this number is durable.
+pub fn put_slot_sequence_item(out: &mut Vec<u8>, sequence: u64) {
+    put_tagged_item(out, SLOT_SEQUENCE_TAG, &sequence.to_le_bytes());
 }
 
 fn put_tagged_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
@@ -103,27 +118,25 @@ fn put_tagged_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
     out.extend_from_slice(item);
 }
 
-/// Encodes a storage node's state, split into parts of moderate size. The caller passes no LSNs for a segment whose
-/// state is already in the checkpoint (a control file of segment states). For such a segment, only the truncation
-/// history is encoded.
+/// Encodes a storage node's state, split into parts of moderate size.
 pub fn encode_state<'a>(
-    store: (u64, u64),
-    checkpoint: u64,
-    segments: impl Iterator<Item = (&'a ControlState, Option<SegmentStartLsns>)>,
+    header: StateHeader,
+    segments: impl Iterator<Item = &'a SegmentState>,
 ) -> Vec<Vec<u8>> {
     let mut parts = vec![Vec::new()];
-    let mut histories = BTreeMap::new();
-    put_page_store_item(&mut parts[0], store);
-    put_tagged_item(&mut parts[0], CHECKPOINT_TAG, &checkpoint.to_le_bytes());
-    for (control, point) in segments {
+    let mut history_epochs = BTreeSet::new();
+    put_page_store_item(&mut parts[0], header.store_id_and_sequence);
+    put_tagged_item(&mut parts[0], CHECKPOINT_TAG, &header.checkpoint_number.to_le_bytes());
+    put_slot_sequence_item(&mut parts[0], header.slot_sequence);
+    for SegmentState { control, start_lsns } in segments {
         if parts.last().is_some_and(|part| part.len() >= MAX_STATE_PART_BYTES) {
             parts.push(Vec::new());
         }
         let part = parts.last_mut().expect("there is a first part");
-        if histories.insert(control.history.epoch(), ()).is_none() {
+        if history_epochs.insert(control.history.epoch()) {
             put_history_item(part, &control.history);
         }
-        point.inspect(|point| put_segment_item(part, control, point));
+        put_segment_item(part, control, start_lsns);
     }
     parts
 }
@@ -148,6 +161,9 @@ impl NodeState {
                     self.store_id_and_sequence = (u64_at(item, 0), u64_at(item, 8))
                 }
                 CHECKPOINT_TAG if item.len() == 8 => self.checkpoint_number = u64_at(item, 0),
+                SLOT_SEQUENCE_TAG if item.len() == 8 => {
+                    self.slot_sequence = self.slot_sequence.max(u64_at(item, 0))
+                }
                 _ => return Err(StateError("an unknown item")),
             }
             items = rest;
@@ -187,8 +203,8 @@ impl NodeState {
         let history = self.histories.get(&VolumeEpoch::new(u64_at(head, 0)));
         let history = Arc::clone(history.ok_or(MISSING_HISTORY_ERROR)?);
         let control = ControlState { history, ..bare };
-        // A later block in the generation has the newer control state, but the positions come from the generation's
-        // start.
+        // In a log of release 0.6.0 or earlier, a later block has the newer control state, but the positions come from
+        // the generation's start.
         let start_lsns = self.segments.get(&control.address.segment).map_or(point, |known| known.start_lsns);
         self.segments.insert(control.address.segment, SegmentState { control, start_lsns });
         Ok(())

@@ -353,9 +353,8 @@ impl World {
         let is_unusable = matches!(ended, ExitReason::Failed(ShardError::Unusable(_)));
         let is_allowed = match ended {
             ExitReason::Failed(ShardError::Unusable(_)) => place.is_damaged,
-            // A start needs a new log chunk, so a full disk may refuse it. The host must start once it has space again.
-            ExitReason::Failed(ShardError::DiskFull) => place.is_disk_full,
-            ExitReason::Failed(ShardError::Log(LogError::Full)) => false,
+            // A start needs no space.
+            ExitReason::Failed(ShardError::DiskFull | ShardError::Log(LogError::Full)) => false,
             _ => true,
         };
         assert!(is_allowed, "host {host} must not exit with {ended:?}");

@@ -82,22 +82,7 @@ impl<S: Storage> Log<S> {
     /// # Errors
     /// `Full` when the log is at its size limit or the device is full.
     pub async fn grow(&self) -> Result<(), LogError> {
-        self.grow_within(self.max_file_count()).await
-    }
-
-    /// Like [`Log::grow`], but ignores the log's size limit.
-    ///
-    /// # Errors
-    /// `Full` when the device is full.
-    pub async fn grow_beyond_limit(&self) -> Result<(), LogError> {
-        self.grow_within(usize::MAX).await
-    }
-
-    fn max_file_count(&self) -> usize {
-        self.size_in_chunks() + self.set_aside_chunk_count()
-    }
-
-    async fn grow_within(&self, max_file_count: usize) -> Result<(), LogError> {
+        let max_file_count = self.max_file_count();
         let file_number = {
             let mut ring = self.ring.borrow_mut();
             let unused = (0..u32::MAX).find(|number| !ring.devices.contains_key(number));
@@ -123,6 +108,10 @@ impl<S: Storage> Log<S> {
             ring.free_files.push(file_number);
         }
         Ok(())
+    }
+
+    fn max_file_count(&self) -> usize {
+        self.size_in_chunks() + self.set_aside_chunk_count()
     }
 
     async fn create_chunk_file(&self, file_number: u32) -> std::io::Result<S::Log> {

@@ -1,5 +1,7 @@
 //! Numeric types of the log: its ID, chunk generations and positions.
 
+use super::block::MAX_NODES_PER_LOG;
+
 /// Declares a newtype over `u64` that supports only construction, access and ordering.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
@@ -41,5 +43,23 @@ impl LogGeneration {
     /// Returns the generation (sequence number) of the next log chunk.
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
+    }
+}
+
+/// The durable end of a log.
+#[derive(Clone, Copy, Debug)]
+pub struct LogEnd {
+    /// The last generation that was started.
+    pub generation: LogGeneration,
+    /// Whether that generation may get more blocks. It gets none after the log has been opened again.
+    pub is_writable: bool,
+    /// How many blocks each node has flushed in that generation, if it is writable.
+    pub blocks_per_node: [u32; MAX_NODES_PER_LOG],
+}
+
+impl LogEnd {
+    /// Returns the lowest generation that a later block can have.
+    pub const fn append_generation(self) -> LogGeneration {
+        if self.is_writable { self.generation } else { self.generation.next() }
     }
 }

@@ -20,7 +20,7 @@ use super::entry::{CopyHolderSet, IndexEntry};
 use super::error::LogError;
 use super::layout::WriteLayout;
 use super::lookup::BlockCopy;
-use super::position::{LogGeneration, LogId, LogPosition};
+use super::position::{LogEnd, LogGeneration, LogId, LogPosition};
 use super::sealed::{Footer, SealedIndex, build, max_index_bytes};
 use super::state_block::state_write_groups;
 use super::tail_cache::TailCache;
@@ -169,6 +169,28 @@ impl<S: Storage> Log<S> {
         &self.config.nodes
     }
 
+    /// Returns the log's parameters.
+    pub fn config(&self) -> &LogConfig {
+        &self.config
+    }
+
+    /// Returns the log's durable end. No write may be in progress.
+    pub fn end(&self) -> LogEnd {
+        let ring = self.ring.borrow();
+        LogEnd {
+            generation: ring.next_generation,
+            is_writable: ring.is_writable,
+            blocks_per_node: ring.cursor.flushed_blocks_per_node,
+        }
+    }
+
+    /// Makes later chunks of a log that has just been opened have generations above `generation`, whose file may be
+    /// gone.
+    pub fn continue_after(&self, generation: LogGeneration) {
+        let mut ring = self.ring.borrow_mut();
+        ring.next_generation = ring.next_generation.max(generation);
+    }
+
     /// Appends as many of the write groups (record batches or node state) as fit in the current log chunk, in order,
     /// with one write and one flush. Returns how many are now durable and indexed. Zero means that `begin_generation`
     /// must first start a new chunk.
@@ -182,7 +204,7 @@ impl<S: Storage> Log<S> {
             if ring.has_failed {
                 return Err(LogError::FailedEarlier);
             }
-            let count = self.count_write_groups_that_fit(&ring, groups, self.config.chunk_bytes, &mut layout);
+            let count = self.count_write_groups_that_fit(&ring, groups, &mut layout);
             if count == 0 {
                 return Ok(0);
             }
@@ -217,24 +239,12 @@ impl<S: Storage> Log<S> {
         Ok(count)
     }
 
-    /// Returns how many of `groups` (record batches or node state items) can be appended while leaving a quarter of the
-    /// current log chunk free.
-    pub fn count_groups_fitting_with_reserve(&self, groups: &[WriteGroup]) -> usize {
-        self.count_write_groups_that_fit(
-            &self.ring.borrow(),
-            groups,
-            self.config.chunk_bytes / 4 * 3,
-            &mut WriteLayout::default(),
-        )
-    }
-
-    /// Returns how many of `groups` (batches of records, or parts of a node's state) fit within `limit_bytes`, leaving
-    /// room for the log chunk's index. If any fit, `layout` is set to their layout.
+    /// Returns how many of `groups` (batches of records, or parts of a node's state) fit in the current chunk, leaving
+    /// room for its index. If any fit, `layout` is set to their layout.
     fn count_write_groups_that_fit(
         &self,
         ring: &ChunkRing<S::Log>,
         groups: &[WriteGroup],
-        limit_bytes: usize,
         layout: &mut WriteLayout,
     ) -> usize {
         if !ring.is_writable {
@@ -250,7 +260,7 @@ impl<S: Storage> Log<S> {
                 index.group_count() + records.count(),
             );
             layout.lay_out(&self.config, &groups[..*count], ring.cursor.end_offset);
-            layout.end_offset + room <= limit_bytes
+            layout.end_offset + room <= self.config.chunk_bytes
         };
         if fit(&groups.len()) {
             return groups.len();

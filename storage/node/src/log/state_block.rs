@@ -20,23 +20,28 @@ pub(super) fn state_write_groups(
     for (slot, parts) in states.iter().enumerate() {
         let count = u32::try_from(parts.len()).expect("a state has few parts");
         for part in parts {
-            let mut copies = CopyHolderSet::default();
-            copies.insert(slot);
             let mut body = Vec::with_capacity(STATE_HEADER_BYTES + part.len());
             body.extend_from_slice(&count.to_le_bytes());
             counts_before.iter().for_each(|count| body.extend_from_slice(&count.to_le_bytes()));
             body.extend_from_slice(part);
-            groups.push(WriteGroup {
-                kind: BlockKind::NodeState,
-                storing_nodes: copies,
-                segments: [SegmentId::new(0); MAX_NODES_PER_LOG],
-                pg: PgId::new(0),
-                positions: None,
-                body: SharedBytes::from(body),
-                compressed: None,
-                record_count: 0,
-            });
+            groups.push(WriteGroup::of_items(BlockKind::NodeState, slot, body));
         }
     }
     groups
+}
+
+impl WriteGroup {
+    /// Creates a group with a part of the state of one node. `slot` is the node's index in the log.
+    pub fn of_items(kind: BlockKind, slot: usize, body: Vec<u8>) -> Self {
+        Self {
+            kind,
+            storing_nodes: CopyHolderSet::new(1 << slot),
+            segments: [SegmentId::new(0); MAX_NODES_PER_LOG],
+            pg: PgId::new(0),
+            positions: None,
+            body: SharedBytes::from(body),
+            compressed: None,
+            record_count: 0,
+        }
+    }
 }

@@ -177,10 +177,6 @@ impl<S: Storage> Shard<S> {
 
     /// Writes the indexes of full chunks, and keeps a spare chunk file ready.
     pub(super) async fn seal_and_preallocate_chunks(&self) -> Result<(), ShardError> {
-        if !self.log.is_writable() {
-            // During startup, the newest chunk's first write may be torn. An index would make that look like corruption.
-            return Ok(());
-        }
         loop {
             self.queue_page_discards();
             let Some(busy) = self.log.seal_oldest_chunk().await? else { break };
@@ -190,8 +186,8 @@ impl<S: Storage> Shard<S> {
             });
             yield_now().await;
         }
-        // Do not preallocate immediately after startup, when zero-filling a file would delay recovery's flushes.
-        let wants_stock = self.log.should_prepare_next_chunk() && !self.disk_space.is_low();
+        let needs_next = self.log.should_prepare_next_chunk() || !self.log.is_writable();
+        let wants_stock = needs_next && !self.disk_space.is_low();
         self.log.ensure_free_chunks(RESERVED_CHUNKS + usize::from(wants_stock)).await?;
         Ok(())
     }
@@ -240,15 +236,12 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Retires the full log chunks whose contents are all stored elsewhere, such as those left by a short-lived
-    /// process. The newest full chunk is kept: it has a second copy of the storage nodes' state, in case the one in the
-    /// current chunk becomes corrupt.
+    /// process. The newest full chunk is kept: it has another copy of the storage nodes' state, in case the slots are
+    /// lost.
     async fn retire_obsolete_chunks(&self) {
         let mut obsolete = self.log.full_chunks();
         obsolete.pop();
         obsolete.retain(|chunk| self.is_fully_coalesced(chunk));
-        if self.are_all_stores_lost() {
-            obsolete.truncate(1);
-        }
         if !obsolete.is_empty() && self.prepare_to_retire_chunks().await {
             obsolete.iter().for_each(|chunk| self.log.retire(chunk.generation));
         }
@@ -357,16 +350,13 @@ impl<S: Storage> Shard<S> {
     /// Persists the VDL and read floor that came with batches still waiting for log space, without waiting to write
     /// those batches' records. The newer values may allow log space to be freed.
     fn persist_received_vdl_and_read_floor(&self) {
-        // The write loop has already been woken for earlier urgent writes. If they do not fit, it wakes this loop, so
-        // waking it again would keep both running without progress.
-        let had_urgent_writes = self.writes.pending_writes.borrow().has_urgent_writes();
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
                 core.persist_vdl_and_read_floor();
                 self.process_outputs(slot, core);
             }
         }
-        if !had_urgent_writes && self.writes.pending_writes.borrow().has_urgent_writes() {
+        if self.writes.pending_writes.borrow().has_writes_without_records() {
             self.writes.wake();
         }
     }

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use redoubt_io::Storage;
 use redoubt_protocol::{NodeId, SegmentCore};
 
+use super::pending::SlotWrite;
 use super::read_loop::ReadState;
 use super::{Node, RESERVED_CHUNKS, Shard, ShardOptions};
 use crate::error::ShardError;
@@ -15,12 +16,13 @@ use crate::log::error::LogError;
 use crate::log::position::LogId;
 use crate::log::ring::{Log, LogConfig, MIN_CHUNK_BYTES};
 use crate::pages::store::PageStore;
+use crate::slots::Slots;
 
 const IDENTITY_FILE_NAME: &str = "shard";
 const MAGIC: u32 = u32::from_le_bytes(*b"RdSh");
 /// The format version of a shard's identity file. Version 1 does not record the number of page stores, because each
-/// node has its own.
-const IDENTITY_FILE_VERSION: u32 = 2;
+/// node has its own. Shards of versions 1 and 2 have no slots.
+const IDENTITY_FILE_VERSION: u32 = 3;
 
 /// A shard's persistent identity and layout, written when it is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +59,7 @@ impl ShardIdentity {
         let (nodes, rest) = nodes.as_chunks::<10>();
         let store_count = match (u32_at(head, 4), rest) {
             (1, []) => nodes.len(),
-            (IDENTITY_FILE_VERSION, [stores]) => usize::from(*stores),
+            (2 | IDENTITY_FILE_VERSION, [stores]) => usize::from(*stores),
             _ => return None,
         };
         let chunk_bytes = usize::try_from(u64_at(head, 16)).ok()?;
@@ -79,9 +81,17 @@ impl ShardIdentity {
     /// # Errors
     /// When the storage fails, or the identity is damaged.
     pub async fn read<S: Storage>(storage: &S) -> Result<Option<Self>, ShardError> {
+        Ok(Self::read_with_slots_flag(storage).await?.map(|(identity, _)| identity))
+    }
+
+    /// Like [`Self::read`], but also returns whether the shard has slots.
+    pub(crate) async fn read_with_slots_flag<S: Storage>(
+        storage: &S,
+    ) -> Result<Option<(Self, bool)>, ShardError> {
         let Some(bytes) = storage.read_control(IDENTITY_FILE_NAME).await? else { return Ok(None) };
-        let identity = Self::decode(&bytes);
-        identity.map(Some).ok_or_else(|| ShardError::Unusable("its identity cannot be read".into()))
+        let identity =
+            Self::decode(&bytes).ok_or_else(|| ShardError::Unusable("its identity cannot be read".into()))?;
+        Ok(Some((identity, u32_at(&bytes, 4) == IDENTITY_FILE_VERSION)))
     }
 
     pub(super) async fn write<S: Storage>(&self, storage: &S) -> Result<(), ShardError> {
@@ -147,6 +157,8 @@ impl<S: Storage> Shard<S> {
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
+        shard.slots.ensure_file(&*shard.storage).await?;
+        shard.write_slot(&SlotWrite::default()).await?;
         shard.start_new_log_chunk().await?;
         if !shard.log.ensure_free_chunks(RESERVED_CHUNKS).await? {
             return Err(LogError::Full.into());
@@ -168,6 +180,7 @@ impl<S: Storage> Shard<S> {
         Self {
             catch_up: redoubt_protocol::CatchUp::new(nodes.len(), outbound.has_remote_peers()).into(),
             transfer_buffers: Default::default(),
+            slots: Slots::new(log.config()),
             storage,
             log,
             nodes,
@@ -187,7 +200,6 @@ impl<S: Storage> Shard<S> {
             background_loop_wakeup: Default::default(),
             checkpoint: Default::default(),
             node_index_hints_by_segment: std::array::from_fn(|_| Default::default()),
-            is_running: Default::default(),
             is_closed: Default::default(),
             #[cfg(feature = "injected-bugs")]
             injected_bug: Default::default(),
@@ -203,7 +215,6 @@ impl<S: Storage> Node<S> {
             store: Rc::new(Rc::new(store).into()),
             segments: Default::default(),
             segment_by_group: Default::default(),
-            logged_histories: Default::default(),
             needs_rebuild: Default::default(),
             lost_store_sequence: Default::default(),
             is_free_space_known: Default::default(),
@@ -221,7 +232,6 @@ impl<S: Storage> Node<S> {
                 store: Rc::clone(&keeper.store),
                 segments: Default::default(),
                 segment_by_group: Default::default(),
-                logged_histories: Default::default(),
                 needs_rebuild: Rc::clone(&keeper.needs_rebuild),
                 lost_store_sequence: Rc::clone(&keeper.lost_store_sequence),
                 is_free_space_known: Rc::clone(&keeper.is_free_space_known),

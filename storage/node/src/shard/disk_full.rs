@@ -142,8 +142,8 @@ impl<S: Storage> Shard<S> {
         sealed > opened
     }
 
-    /// Whether a writer has recently asked to use reserved space, or a recovery needs it. Their records may then fill
-    /// most of one of the log chunks that are normally kept free.
+    /// Whether a writer has recently asked to use reserved space, or a recovery needs it. Their records may then use
+    /// the log files that are otherwise kept free.
     pub(super) fn is_log_reserve_unlocked(&self) -> bool {
         let is_recent = |tick: u64| self.handle.periodic_ticks() < tick + DISK_RESERVE_USE_DURATION.as_secs();
         self.disk_space.last_disk_reserve_request_tick.get().is_some_and(is_recent)
@@ -159,9 +159,7 @@ impl<S: Storage> Shard<S> {
     }
 
     fn will_space_be_freed(&self) -> bool {
-        // Coalescing ends with a write to the log, which may need a free chunk.
-        let can_finish = !self.disk_space.is_store_full() && self.log.free_chunk_count() > 0;
-        self.coalesce_state.is_active() && can_finish || self.has_surplus_log_files()
+        self.coalesce_state.is_active() && !self.disk_space.is_store_full() || self.has_surplus_log_files()
     }
 
     fn notify_out_of_space(&self, request: RequestId) {

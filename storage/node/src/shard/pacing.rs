@@ -98,7 +98,6 @@ impl<S: Storage> Shard<S> {
     /// image, or a shortage of space.
     fn has_urgent_background_work(&self) -> bool {
         self.is_closed.get()
-            || !self.is_running.get()
             || self.disk_space.is_low()
             || self.log.is_device_full()
             || !self.repairs.are_all_segments_clean()

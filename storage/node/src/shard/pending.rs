@@ -1,9 +1,11 @@
-//! The ordered queue of pending log writes.
+//! The queues of pending writes: records for the log, and changes of state for a slot.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use redoubt_page::PgId;
-use redoubt_protocol::{ControlToken, LogPositions, PersistToken, RecordBatch, SegmentId, SharedBytes};
+use redoubt_protocol::{
+    ControlState, ControlToken, LogPositions, PersistToken, RecordBatch, SegmentId, SharedBytes,
+};
 
 use crate::log::block::{BlockKind, MAX_NODES_PER_LOG};
 use crate::log::compression::BlockCompressor;
@@ -18,8 +20,12 @@ const DUPLICATE_SEARCH_DEPTH: usize = 8;
 /// write.
 #[derive(Clone, Debug)]
 pub struct PendingWrite {
-    /// The data to write.
-    pub content: WriteContent,
+    /// The segments' protection group.
+    pub pg: PgId,
+    /// The log records, or `None` if only positions such as the VDL are written.
+    pub batch: Option<RecordBatch>,
+    /// The VDL, read floor and other LSNs that are logged with the records.
+    pub positions: LogPositions,
     /// The storage nodes whose segments requested this same write, by their indexes in the shard.
     pub sharing_nodes: CopyHolderSet,
     /// For each storage node that shares this shard, the segment that requested the write. Indexed by the node's
@@ -30,37 +36,15 @@ pub struct PendingWrite {
     pub completion_tokens: [u64; MAX_NODES_PER_LOG],
 }
 
-/// The data of a pending log write.
-#[derive(Clone, Debug)]
-pub enum WriteContent {
-    /// Log records together with the VDL and other LSNs that were sent with them, or those LSNs alone.
-    Records {
-        /// The segments' protection group.
-        pg: PgId,
-        /// The log records, or `None` if only positions such as the VDL are written.
-        batch: Option<RecordBatch>,
-        /// The VDL, read floor and other LSNs that are logged with the records.
-        positions: LogPositions,
-    },
-    /// A storage node's state to save in the log. It is either a segment's control state (possibly with its truncation
-    /// history) or the state of the node's page store.
-    StateItems {
-        /// The encoded node state items.
-        state_items: Vec<u8>,
-        /// The reason for writing these items of the node's state to the log.
-        reason: StateWriteReason,
-    },
-}
-
-/// The reason for writing part of a storage node's state to the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateWriteReason {
-    /// A segment is being created.
-    NewSegment,
-    /// A segment's control state has changed, and must be persisted.
-    ControlState,
-    /// The page store has committed a new superblock.
-    PageStoreCommit,
+/// The changes of state that the next slot write makes durable. The keys are a node's index in the shard, and a segment.
+#[derive(Default)]
+pub struct SlotWrite {
+    /// The newest control state of the segments that have changed or are being created.
+    pub controls: BTreeMap<(usize, SegmentId), ControlState>,
+    /// The newest positions for which the log has no space.
+    pub positions: BTreeMap<(usize, SegmentId), LogPositions>,
+    /// The requests that the write completes.
+    pub completed: Vec<CompletedWrite>,
 }
 
 /// A write that has become durable.
@@ -74,8 +58,8 @@ pub enum CompletedWrite {
     Records(usize, SegmentId, PersistToken),
     /// A segment's control state (its epochs, truncation history and membership) has become durable.
     Control(usize, SegmentId, ControlToken),
-    /// A storage node has committed changes to its page store, and the log entry that records this is now durable.
-    PageStoreCommit(usize),
+    /// The numbers of the page stores' latest commits are durable.
+    StoreCommits,
 }
 
 impl CompletedWrite {
@@ -84,7 +68,7 @@ impl CompletedWrite {
     #[inline]
     pub fn slot_and_segment(&self) -> (usize, SegmentId) {
         match *self {
-            Self::PageStoreCommit(slot) => (slot, SegmentId::new(0)),
+            Self::StoreCommits => (0, SegmentId::new(0)),
             Self::SegmentCreated(slot, segment)
             | Self::Positions(slot, segment, _)
             | Self::Records(slot, segment, _)
@@ -101,13 +85,13 @@ impl CompletedWrite {
     }
 }
 
-/// The log writes that are still pending. Control writes go first: they are small, and are never blocked by a lack of
-/// space.
+/// The writes that are still pending.
 #[derive(Default)]
 pub struct PendingWrites {
-    /// The pending writes that go to the log before any records. They contain a segment's control state, or LSNs such
-    /// as the VDL that arrived without records.
-    urgent_writes: VecDeque<PendingWrite>,
+    slot_write: SlotWrite,
+    /// Positions that arrived without records. They share the next log write, so that they cost a commit no flush of
+    /// their own. While the log has no space, they go to a slot.
+    position_writes: VecDeque<PendingWrite>,
     /// Pending writes of log records, each with the VDL, read floor and other log positions that the writer sent with
     /// the records.
     record_writes: VecDeque<PendingWrite>,
@@ -126,9 +110,6 @@ pub struct WriteBatch {
     /// For each write group (a unit that the log appends), the pending write that it completes. A pending write may be
     /// split into several groups; all but its last have `None`.
     write_completed_by_group: Vec<Option<PendingWrite>>,
-    /// How many entries at the front of `groups` are urgent. Urgent writes may use reserved log space, which ordinary
-    /// records may not.
-    urgent_write_group_count: usize,
     /// Whether the first batch of records in this write is partly in the log already.
     pub is_partly_written: bool,
 }
@@ -140,16 +121,12 @@ fn has_same_records(
     batch: Option<&RecordBatch>,
     positions: &LogPositions,
 ) -> bool {
-    let WriteContent::Records { pg: other_pg, batch: other, positions: other_positions } = &intent.content
-    else {
-        return false;
-    };
-    let same_batch = match (other, batch) {
+    let same_batch = match (&intent.batch, batch) {
         (None, None) => true,
         (Some(a), Some(b)) => a.shares_bytes_with(b),
         _ => false,
     };
-    *other_pg == pg && same_batch && other_positions == positions
+    intent.pg == pg && same_batch && intent.positions == *positions
 }
 
 impl PendingWrites {
@@ -165,8 +142,7 @@ impl PendingWrites {
         batch: Option<RecordBatch>,
         positions: LogPositions,
     ) {
-        // Positions without records are as small as control writes, and may be exactly what frees space for records.
-        let queue = if batch.is_none() { &mut self.urgent_writes } else { &mut self.record_writes };
+        let queue = if batch.is_none() { &mut self.position_writes } else { &mut self.record_writes };
         for at in (queue.len().saturating_sub(DUPLICATE_SEARCH_DEPTH)..queue.len()).rev() {
             let intent = &mut queue[at];
             if intent.sharing_nodes.contains(slot) && intent.segment_by_node_slot[slot] == segment {
@@ -179,77 +155,92 @@ impl PendingWrites {
                 return;
             }
         }
-        let content = WriteContent::Records { pg, batch, positions };
-        queue.push_back(PendingWrite::new(slot, segment, token.get(), content));
+        let mut intent = PendingWrite {
+            pg,
+            batch,
+            positions,
+            sharing_nodes: CopyHolderSet::default(),
+            segment_by_node_slot: [SegmentId::new(0); MAX_NODES_PER_LOG],
+            completion_tokens: [0; MAX_NODES_PER_LOG],
+        };
+        intent.add_node(slot, segment, token.get());
+        queue.push_back(intent);
     }
 
     /// Queues a write of a segment's control state.
-    pub fn push_control(
-        &mut self,
-        slot: usize,
-        segment: SegmentId,
-        token: ControlToken,
-        state_items: Vec<u8>,
-    ) {
-        let content = WriteContent::StateItems { state_items, reason: StateWriteReason::ControlState };
-        self.urgent_writes.push_back(PendingWrite::new(slot, segment, token.get(), content));
+    pub fn push_control(&mut self, slot: usize, token: ControlToken, control: ControlState) {
+        let segment = control.address.segment;
+        self.slot_write.controls.insert((slot, segment), control);
+        self.slot_write.completed.push(CompletedWrite::Control(slot, segment, token));
     }
 
-    /// Queues a log write that records the latest commit of a storage node's page store. `slot` is the node's index in
-    /// the shard.
-    pub fn push_store_commit(&mut self, slot: usize, state_items: Vec<u8>) {
-        let content = WriteContent::StateItems { state_items, reason: StateWriteReason::PageStoreCommit };
-        self.urgent_writes.push_back(PendingWrite::new(slot, SegmentId::new(0), 0, content));
+    /// Queues a write that records the latest commits of the page stores.
+    pub fn push_store_commits(&mut self) {
+        self.slot_write.completed.push(CompletedWrite::StoreCommits);
     }
 
     /// Queues a write of a new segment's initial state.
-    pub fn push_new_segment(&mut self, slot: usize, segment: SegmentId, state_items: Vec<u8>) {
-        let content = WriteContent::StateItems { state_items, reason: StateWriteReason::NewSegment };
-        self.urgent_writes.push_back(PendingWrite::new(slot, segment, 0, content));
+    pub fn push_new_segment(&mut self, slot: usize, control: ControlState) {
+        let segment = control.address.segment;
+        self.slot_write.controls.insert((slot, segment), control);
+        self.slot_write.completed.push(CompletedWrite::SegmentCreated(slot, segment));
     }
 
     /// Cancels a segment's queued write of records from a superseded epoch, unless the write has already started. A
     /// partly written batch is harmless, because its epoch is superseded.
     pub fn discard(&mut self, slot: usize, segment: SegmentId, token: PersistToken) {
-        for intent in self.record_writes.iter_mut().chain(&mut self.urgent_writes) {
+        for intent in self.record_writes.iter_mut().chain(&mut self.position_writes) {
             let names = intent.sharing_nodes.contains(slot)
                 && intent.segment_by_node_slot[slot] == segment
-                && intent.completion_tokens[slot] == token.get()
-                && matches!(intent.content, WriteContent::Records { .. });
+                && intent.completion_tokens[slot] == token.get();
             if names {
                 intent.sharing_nodes = CopyHolderSet::new(intent.sharing_nodes.to_bitmask() & !(1 << slot));
             }
         }
         self.record_writes.retain(|intent| !intent.sharing_nodes.is_empty());
-        self.urgent_writes.retain(|intent| !intent.sharing_nodes.is_empty());
+        self.position_writes.retain(|intent| !intent.sharing_nodes.is_empty());
     }
 
     /// Whether there is nothing to write.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.urgent_writes.is_empty()
-            && self.record_writes.is_empty()
-            && self.deferred_batch.groups.is_empty()
+        self.slot_write.completed.is_empty() && !self.has_log_writes()
     }
 
-    /// Whether a write of control state, or of LSNs such as the VDL, is pending. Such writes may use reserved log
-    /// space.
-    pub fn has_urgent_writes(&self) -> bool {
-        !self.urgent_writes.is_empty() || self.deferred_batch.urgent_write_group_count > 0
+    /// Whether records or positions wait to be written to the log.
+    #[inline]
+    pub fn has_log_writes(&self) -> bool {
+        !self.position_writes.is_empty()
+            || !self.record_writes.is_empty()
+            || !self.deferred_batch.groups.is_empty()
     }
 
-    /// Removes all pending writes, and returns them as one batch.
+    /// Whether something is queued that can be written even if the log has no space.
+    pub fn has_writes_without_records(&self) -> bool {
+        !self.position_writes.is_empty() || !self.slot_write.completed.is_empty()
+    }
+
+    /// Removes and returns the pending changes of state, if there are any.
+    #[inline]
+    pub fn take_slot_write(&mut self) -> Option<SlotWrite> {
+        (!self.slot_write.completed.is_empty()).then(|| std::mem::take(&mut self.slot_write))
+    }
+
+    /// Makes the positions without records part of the next slot write.
+    pub fn move_positions_to_slot_write(&mut self) {
+        let deferred = self.deferred_batch.remove_position_writes();
+        for intent in deferred.into_iter().chain(self.position_writes.drain(..)) {
+            for slot in intent.sharing_nodes.slots() {
+                self.slot_write.positions.insert((slot, intent.segment_by_node_slot[slot]), intent.positions);
+                self.slot_write.completed.push(intent.completion(slot));
+            }
+        }
+    }
+
+    /// Removes all pending log writes, and returns them as one batch.
     pub fn take_batch(&mut self) -> WriteBatch {
         let mut load = std::mem::take(&mut self.deferred_batch);
-        if !self.urgent_writes.is_empty() {
-            // Control writes keep their order, because a restart uses the last one in the log.
-            let mut groups = load.groups.split_off(load.urgent_write_group_count);
-            let mut completes = load.write_completed_by_group.split_off(load.urgent_write_group_count);
-            self.urgent_writes.drain(..).for_each(|intent| load.add(intent, &mut self.compressor));
-            load.urgent_write_group_count = load.groups.len();
-            load.groups.append(&mut groups);
-            load.write_completed_by_group.append(&mut completes);
-        }
+        self.position_writes.drain(..).for_each(|intent| load.add(intent, &mut self.compressor));
         while let Some(intent) = self.record_writes.pop_front() {
             load.add(intent, &mut self.compressor);
         }
@@ -267,17 +258,6 @@ impl PendingWrites {
 }
 
 impl PendingWrite {
-    fn new(slot: usize, segment: SegmentId, token: u64, content: WriteContent) -> Self {
-        let mut intent = Self {
-            content,
-            sharing_nodes: CopyHolderSet::default(),
-            segment_by_node_slot: [SegmentId::new(0); MAX_NODES_PER_LOG],
-            completion_tokens: [0; MAX_NODES_PER_LOG],
-        };
-        intent.add_node(slot, segment, token);
-        intent
-    }
-
     #[inline]
     fn add_node(&mut self, slot: usize, segment: SegmentId, token: u64) {
         self.sharing_nodes.insert(slot);
@@ -285,20 +265,24 @@ impl PendingWrite {
         self.completion_tokens[slot] = token;
     }
 
-    fn to_write_group(
-        &self,
-        kind: BlockKind,
-        pg: PgId,
-        positions: Option<LogPositions>,
-        body: SharedBytes,
-    ) -> WriteGroup {
-        let (copies, segments) = (self.sharing_nodes, self.segment_by_node_slot);
+    /// Returns what the write completes for the node with this index in the shard.
+    #[inline]
+    fn completion(&self, slot: usize) -> CompletedWrite {
+        let segment = self.segment_by_node_slot[slot];
+        let token = PersistToken::new(self.completion_tokens[slot]);
+        match self.batch {
+            None => CompletedWrite::Positions(slot, segment, token),
+            Some(_) => CompletedWrite::Records(slot, segment, token),
+        }
+    }
+
+    fn to_write_group(&self, body: SharedBytes) -> WriteGroup {
         WriteGroup {
-            kind,
-            storing_nodes: copies,
-            segments,
-            pg,
-            positions,
+            kind: BlockKind::Records,
+            storing_nodes: self.sharing_nodes,
+            segments: self.segment_by_node_slot,
+            pg: self.pg,
+            positions: Some(self.positions),
             body,
             compressed: None,
             record_count: 0,
@@ -307,26 +291,12 @@ impl PendingWrite {
 }
 
 impl WriteBatch {
-    /// Returns how many entries at the start of this log write are urgent. Urgent entries may use reserved log space,
-    /// which ordinary records may not.
-    pub fn urgent_group_count(&self) -> usize {
-        self.urgent_write_group_count
-    }
-
     fn add(&mut self, intent: PendingWrite, packer: &mut BlockCompressor) {
-        match &intent.content {
-            WriteContent::StateItems { state_items, .. } => {
-                let body = SharedBytes::from(state_items.clone());
-                self.groups.push(intent.to_write_group(BlockKind::StateChanges, PgId::new(0), None, body));
-            }
-            WriteContent::Records { pg, batch: None, positions } => {
-                let body = SharedBytes::from(Vec::new());
-                self.groups.push(intent.to_write_group(BlockKind::Records, *pg, Some(*positions), body));
-            }
-            WriteContent::Records { pg, batch: Some(batch), positions } => {
+        match &intent.batch {
+            None => self.groups.push(intent.to_write_group(SharedBytes::from(Vec::new()))),
+            Some(batch) => {
                 for (body, record_count, compressed) in packer.split_and_compress(batch) {
-                    let group = intent.to_write_group(BlockKind::Records, *pg, Some(*positions), body);
-                    self.groups.push(WriteGroup { compressed, record_count, ..group });
+                    self.groups.push(WriteGroup { compressed, record_count, ..intent.to_write_group(body) });
                 }
             }
         }
@@ -334,79 +304,24 @@ impl WriteBatch {
         self.write_completed_by_group.push(Some(intent));
     }
 
+    /// Removes and returns the writes of positions without records.
+    fn remove_position_writes(&mut self) -> Vec<PendingWrite> {
+        let is_position_write =
+            |write: &Option<PendingWrite>| write.as_ref().is_some_and(|write| write.batch.is_none());
+        let mut writes = self.write_completed_by_group.iter();
+        self.groups.retain(|_| !writes.next().is_some_and(is_position_write));
+        self.write_completed_by_group.extract_if(.., |write| is_position_write(write)).flatten().collect()
+    }
+
     /// Removes the first `count` write groups (the units in which the log appends), which are now durable. A pending
     /// write that this completes is added to `completed`.
     pub fn complete_groups(&mut self, count: usize, completed: &mut Vec<CompletedWrite>) {
         self.groups.drain(..count);
-        if count > self.urgent_write_group_count {
+        if count > 0 {
             self.is_partly_written = self.write_completed_by_group[count - 1].is_none();
         }
-        self.urgent_write_group_count = self.urgent_write_group_count.saturating_sub(count);
-        for intent in self.write_completed_by_group[..count].iter().flatten() {
-            for slot in intent.sharing_nodes.slots() {
-                let (segment, token) = (intent.segment_by_node_slot[slot], intent.completion_tokens[slot]);
-                completed.push(match intent.content {
-                    WriteContent::Records { batch: None, .. } => {
-                        CompletedWrite::Positions(slot, segment, PersistToken::new(token))
-                    }
-                    WriteContent::Records { .. } => {
-                        CompletedWrite::Records(slot, segment, PersistToken::new(token))
-                    }
-                    WriteContent::StateItems { reason: StateWriteReason::NewSegment, .. } => {
-                        CompletedWrite::SegmentCreated(slot, segment)
-                    }
-                    WriteContent::StateItems { reason: StateWriteReason::ControlState, .. } => {
-                        CompletedWrite::Control(slot, segment, ControlToken::new(token))
-                    }
-                    WriteContent::StateItems { reason: StateWriteReason::PageStoreCommit, .. } => {
-                        CompletedWrite::PageStoreCommit(slot)
-                    }
-                });
-            }
-        }
-        self.write_completed_by_group.drain(..count);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_control_write_does_not_overtake_a_deferred_one() {
-        let (mut pending, segment) = (PendingWrites::default(), SegmentId::new(1));
-        pending.push_control(0, segment, ControlToken::new(1), vec![1]);
-        let unwritten = pending.take_batch();
-        pending.requeue_unwritten(unwritten);
-        pending.push_control(0, segment, ControlToken::new(2), vec![2]);
-        let load = pending.take_batch();
-        assert_eq!(Vec::from_iter(load.groups.iter().map(|group| group.body[0])), [1, 2]);
-        assert_eq!(load.urgent_group_count(), 2);
-    }
-
-    #[test]
-    fn a_write_is_partly_written_between_its_first_and_last_group() {
-        let (mut pending, segment, pg) = (PendingWrites::default(), SegmentId::new(1), PgId::new(0));
-        let intent = PendingWrite::new(
-            0,
-            segment,
-            1,
-            WriteContent::StateItems { state_items: Vec::new(), reason: StateWriteReason::ControlState },
-        );
-        let group = || intent.to_write_group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
-        let groups = vec![group(), group()];
-        pending.requeue_unwritten(WriteBatch {
-            groups,
-            write_completed_by_group: vec![None, Some(intent)],
-            ..WriteBatch::default()
-        });
-        // Each batch starts with a control write.
-        for (record_groups, expected) in [(0, false), (1, true), (0, true), (1, false)] {
-            pending.push_store_commit(0, vec![1]);
-            let mut load = pending.take_batch();
-            load.complete_groups(1 + record_groups, &mut Vec::new());
-            assert_eq!(load.is_partly_written, expected);
-            pending.requeue_unwritten(load);
+        for intent in self.write_completed_by_group.drain(..count).flatten() {
+            completed.extend(intent.sharing_nodes.slots().map(|slot| intent.completion(slot)));
         }
     }
 }

@@ -1,42 +1,39 @@
-//! Opens a shard, recovering its state from the newest chunk of its log and the superblocks of its page stores.
+//! Opens a shard, recovering its state from its slots, the end of its log and the superblocks of its page stores.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use redoubt_io::Storage;
-use redoubt_protocol::{Address, CatchUpEvent, ControlState, NodeId, RequestId, SegmentCore};
+use redoubt_protocol::{Address, CatchUpEvent, ControlState, RequestId, SegmentCore};
 
-use super::coalesce::CoalesceReason;
 use super::create::store_file_name;
+use super::pending::SlotWrite;
 use super::segment_restore::restore_segments;
 use super::store_commits::required_sequence;
 use super::{Node, Shard, ShardIdentity, ShardOptions};
-use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
 use crate::inbox::{OutboundTransport, ShardHandle};
 use crate::log::batch_directory::decode_batches;
 use crate::log::block::BlockKind;
-use crate::log::error::LogError;
 use crate::log::open::ScannedChunk;
-use crate::log::position::LogGeneration;
 use crate::log::ring::Log;
 use crate::pages::error::StoreError;
 use crate::pages::store::PageStore;
-use crate::state::{MISSING_HISTORY_ERROR, NodeState, SegmentState};
+use crate::saved_state::{RecoveredNode, SavedState};
+use crate::slots::SLOTS_FILE_NAME;
+use crate::state::SegmentState;
 
-/// A node's state, as far as it could be recovered from the log.
-pub(crate) struct RecoveredNode {
-    pub(crate) state: NodeState,
-    /// Whether some of the node's flushed data is unreadable.
-    pub(super) has_corruption: bool,
-    /// The generation of the log chunk that the node's state was read from. `None` if no chunk has its complete state:
-    /// the node has then lost its control state, and holds no segments.
-    pub(crate) state_log_generation: Option<LogGeneration>,
+/// What the slots of a shard were found to be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SlotHealth {
+    Intact,
+    /// The shard was last used by release 0.6.0 or earlier, which keeps all state in the log.
+    NotCreated,
+    Lost,
 }
 
 impl<S: Storage> Shard<S> {
     /// Opens a shard. No records are replayed: page images, indexes and saved LSNs are used as they are, and the
-    /// volume's recovery decides which of the newest records are valid.
+    /// volume's recovery decides which of the newest records are valid. The log is not written, and needs no space.
     ///
     /// # Errors
     /// `NotFound`, `DiskFull`, or when the storage fails or is so damaged that no node's state can be read.
@@ -46,10 +43,22 @@ impl<S: Storage> Shard<S> {
         handle: ShardHandle,
         outbound: Box<dyn OutboundTransport>,
     ) -> Result<Self, ShardError> {
-        let (shard, oldest_needed) = Self::load(storage, options, handle, outbound).await?;
+        let (shard, slot_health) = Self::load(storage, options, handle, outbound).await?;
+        if slot_health == SlotHealth::Lost {
+            shard.check_lost_slot_is_repairable()?;
+        }
         shard.check_unreplicated_segments()?;
-        shard.free_chunk_for_startup(oldest_needed).await?;
-        shard.start_new_log_chunk().await?;
+        shard.create_slots_if_missing().await?;
+        // This slot ends the last generation. Its chunk may then be sealed and retired, even if its last write is torn.
+        shard.write_slot(&SlotWrite::default()).await?;
+        if slot_health == SlotHealth::NotCreated {
+            let identity = shard.identity.borrow().clone();
+            identity.write(&*shard.storage).await?;
+        }
+        let in_use = shard.log.chunks().len() as u64;
+        shard.update_counters(|counters| counters.chunks_in_use = in_use);
+        shard.coalesce_state.request_tail_segment_trim();
+        shard.background_loop_wakeup.set();
         if shard.log.bytes_beyond_size() > 0 {
             shard.set_held_chunks_aside();
         }
@@ -58,25 +67,21 @@ impl<S: Storage> Shard<S> {
         Ok(shard)
     }
 
-    /// Reads a shard's state from disk. Also returns the generation (sequence number) of the oldest log chunk that
-    /// holds part of that state.
+    /// Reads a shard's state from disk.
     pub(super) async fn load(
         storage: Rc<S>,
         options: ShardOptions,
         handle: ShardHandle,
         outbound: Box<dyn OutboundTransport>,
-    ) -> Result<(Self, LogGeneration), ShardError> {
-        let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::NotFound)?;
+    ) -> Result<(Self, SlotHealth), ShardError> {
+        let (identity, has_slots) =
+            ShardIdentity::read_with_slots_flag(&*storage).await?.ok_or(ShardError::NotFound)?;
         let (log, mut scanned) = Log::open(Rc::clone(&storage), identity.log_config(&options)).await?;
-        let checkpoint = Checkpoint::read(&*storage, identity.log_id, options.cipher).await?;
-        let mut memories = Vec::new();
-        for (slot, (id, _)) in identity.nodes.iter().enumerate() {
-            memories.push(recover_node_state(&log, &mut scanned, &checkpoint, *id, slot).await?);
-        }
-        let Some(oldest_needed) = memories.iter().filter_map(|memory| memory.state_log_generation).min()
-        else {
+        let SavedState { nodes: mut memories, checkpoint, slots, is_slot_lost } =
+            SavedState::recover(&*storage, &log, &mut scanned, has_slots).await?;
+        if !memories.iter().any(|memory| memory.is_found) {
             return Err(ShardError::Unusable("could not read the saved state of any node".into()));
-        };
+        }
         restore_lost_control_state(&mut memories, &identity);
         let mut nodes = Vec::new();
         for slot in 0..identity.store_count {
@@ -84,7 +89,8 @@ impl<S: Storage> Shard<S> {
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
         restore_segments(&log, &mut scanned, &nodes, &memories).await?;
-        let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
+        let shard =
+            Self { slots, ..Self::assemble(storage, log, nodes, options, identity, handle, outbound) };
         for node in &shard.nodes {
             node.segment_by_group
                 .borrow()
@@ -93,11 +99,30 @@ impl<S: Storage> Shard<S> {
         }
         shard.checkpoint.replace(checkpoint);
         scanned.iter().for_each(|chunk| shard.rewrite_damaged_blocks(chunk));
-        Ok((shard, oldest_needed))
+        let slot_health = match (has_slots, is_slot_lost) {
+            (false, _) => SlotHealth::NotCreated,
+            (true, false) => SlotHealth::Intact,
+            (true, true) => SlotHealth::Lost,
+        };
+        Ok((shard, slot_health))
+    }
+
+    /// Fails unless the shard has peers elsewhere, which know the promises that all its nodes may have lost.
+    fn check_lost_slot_is_repairable(&self) -> Result<(), ShardError> {
+        if !self.outbound_transport.has_remote_peers() {
+            return Err(ShardError::Unusable(format!(
+                "its file \"{SLOTS_FILE_NAME}\" is missing, damaged or out of date; restore a backup, or salvage it"
+            )));
+        }
+        tracing::warn!(
+            file = SLOTS_FILE_NAME,
+            "the latest state is lost; the segments are damaged until repaired"
+        );
+        Ok(())
     }
 
     /// Fails if a protection group has only one segment and that segment is damaged. No peer can repair it. Startup
-    /// must not continue, because a new log chunk would hide the loss from the next startup.
+    /// must not continue, because a new slot would hide the loss from the next startup.
     fn check_unreplicated_segments(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         let segments = node.segments.borrow();
@@ -163,40 +188,6 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Frees log space so that a new log chunk can be started. Chunks of generation `keep` or later hold the storage
-    /// nodes' state, so they must stay until the new chunk has been started.
-    async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
-        let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
-        for chunk in self.log.full_chunks() {
-            if self.are_all_stores_lost() {
-                self.log.recycle_retired_chunks();
-                if self.log.ensure_free_chunks(1).await? {
-                    break;
-                }
-            }
-            if may_go(&chunk) && self.is_fully_coalesced(&chunk) && self.prepare_to_retire_chunks().await {
-                self.log.retire(chunk.generation);
-            }
-        }
-        self.log.recycle_retired_chunks();
-        while !self.log.ensure_free_chunks(1).await? {
-            self.compute_store_free_space().await?;
-            let oldest = self.log.full_chunks().into_iter().next();
-            if !oldest.is_some_and(|chunk| may_go(&chunk))
-                || !self.coalesce_oldest_chunk(CoalesceReason::LogPressure).await?
-            {
-                // Every startup takes a chunk, so a few in a row use up the reserve. Only a running shard can learn the
-                // newer VDL or read floor that lets it free the others. Even a chunk whose first write was torn must
-                // stay, because its block counts may be the only evidence of corruption in the chunk before it.
-                return match self.log.grow_beyond_limit().await {
-                    Err(LogError::Full) => Err(ShardError::DiskFull),
-                    grown => Ok(grown?),
-                };
-            }
-        }
-        Ok(())
-    }
-
     /// Whether every record of a log chunk is included in the durable page images of each storage node that shares this
     /// shard.
     pub(super) fn is_fully_coalesced(&self, chunk: &crate::log::ring::Chunk) -> bool {
@@ -209,68 +200,6 @@ impl<S: Storage> Shard<S> {
             )
         })
     }
-}
-
-/// Recovers a node's state from the newest log chunk that has all of it, plus the changes logged since.
-pub(crate) async fn recover_node_state<S: Storage>(
-    log: &Log<S>,
-    scanned: &mut Vec<ScannedChunk>,
-    checkpoint: &Checkpoint,
-    node: NodeId,
-    slot: usize,
-) -> Result<RecoveredNode, ShardError> {
-    let (mut has_corruption, mut chunks) = (false, log.chunks());
-    // A chunk is sealed concurrently with the start of the next generation, so the newest state may be in a chunk that
-    // was not scanned.
-    let since = loop {
-        let Some(chunk) = chunks.pop() else {
-            return Ok(RecoveredNode {
-                state: NodeState::default(),
-                has_corruption: true,
-                state_log_generation: None,
-            });
-        };
-        let at = scanned.partition_point(|other| other.generation < chunk.generation);
-        if scanned.get(at).is_none_or(|other| other.generation != chunk.generation) {
-            scanned.insert(at, log.rescan(&chunk).await?);
-        }
-        if scanned[at].scan.node_state_parts(&scanned[at].bytes, node).is_some() {
-            break at;
-        }
-        // In an unsealed chunk, the missing state may just be a torn write.
-        has_corruption |= chunk.is_sealed();
-    };
-    let mut state = NodeState::default();
-    for at in since..scanned.len() {
-        let chunk = &scanned[at];
-        let counts = scanned.get(at + 1).and_then(|next| next.scan.previous_chunk_block_counts(&next.bytes));
-        has_corruption |= chunk.scan.has_corruption(node, slot, counts.map_or(0, |counts| counts[slot]));
-        if at == since {
-            for part in chunk.scan.node_state_parts(&chunk.bytes, node).unwrap_or_default() {
-                state.apply_items(part)?;
-            }
-            if state.checkpoint_number > checkpoint.sequence_number {
-                return Err(ShardError::Unusable("its file \"segments\" is missing or out of date".into()));
-            }
-            for (segment, kept) in checkpoint.nodes.get(slot).iter().flat_map(|node| &node.segments) {
-                state.segments.entry(*segment).or_insert_with(|| kept.clone());
-            }
-        }
-        for block in chunk.scan.blocks_of_node(node) {
-            if block.header.kind == BlockKind::StateChanges {
-                // A history is written once per generation. A torn write may lose it but keep an item that refers to
-                // it.
-                let may_be_torn = block.header.flushed_position == chunk.scan.flushed_position;
-                let taken = state.apply_items(&chunk.bytes[block.payload.clone()]);
-                has_corruption |= taken.is_err_and(|error| error != MISSING_HISTORY_ERROR || !may_be_torn);
-            }
-        }
-    }
-    // The checkpoint may still contain a segment that a newer one of the same protection group has replaced.
-    let newest: BTreeMap<_, _> =
-        state.segments.iter().map(|(segment, kept)| (kept.control.address.pg, *segment)).collect();
-    state.segments.retain(|segment, kept| newest[&kept.control.address.pg] == *segment);
-    Ok(RecoveredNode { state, has_corruption, state_log_generation: Some(scanned[since].generation) })
 }
 
 /// If a node has lost its control state, restores that state from the other nodes in the shard.
@@ -325,7 +254,7 @@ async fn open_node<S: Storage>(
     let users = recovered.iter().skip(slot).step_by(identity.store_count);
     // Corruption may have taken the newest record of the store's commits from every node that uses it.
     let is_required_commit_known = users.clone().any(|user| !user.has_corruption);
-    let logged = users.filter(|user| user.state_log_generation.is_some());
+    let logged = users.filter(|user| user.is_found);
     let required =
         required_sequence(store_id, &Vec::from_iter(logged.map(|user| user.state.store_id_and_sequence)));
     // The next start sees no corruption in the state, and must still not trust the commit that this one doubts.

@@ -44,8 +44,8 @@ impl<S: Storage> Shard<S> {
         }
         // The scrub's position is not persisted. Each startup begins at a different page, so that short-lived processes
         // still cover everything.
-        let generation = self.log.chunks().last().map_or(0, |chunk| chunk.generation.get());
-        let sampled = || self.usable_stores().find_map(|(_, store)| store.sampled_page(generation));
+        let seed = self.slots.sequence();
+        let sampled = || self.usable_stores().find_map(|(_, store)| store.sampled_page(seed));
         let progress = self.repairs.scrub.get().next_page;
         let first = progress.or_else(sampled).unwrap_or(0);
         let mut next_page = None;

@@ -8,13 +8,13 @@ use redoubt_page::Lsn;
 use redoubt_protocol::{NodeId, RecordBatch, SegmentCore, SegmentId, SegmentStartLsns, SharedBytes};
 
 use super::Node;
-use super::recovery::RecoveredNode;
 use crate::error::ShardError;
 use crate::log::batch_directory::decode_batches;
 use crate::log::block::BlockKind;
 use crate::log::open::ScannedChunk;
 use crate::log::position::LogGeneration;
 use crate::log::ring::Log;
+use crate::saved_state::RecoveredNode;
 
 /// The segments of one node while they are being restored.
 type RestoringSegments = BTreeMap<SegmentId, RestoringSegment>;

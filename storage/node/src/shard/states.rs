@@ -1,16 +1,17 @@
-//! Encodes the storage nodes' states, which each log chunk begins with, and decides when to write them to a separate
-//! checkpoint file instead.
+//! Saves the storage nodes' states: in a slot when they change, and at the start of each log chunk. Both contain only
+//! what differs from the checkpoint file, which is written when that difference has grown large.
 
 use std::io::ErrorKind;
-use std::sync::Arc;
+use std::time::Duration;
 
 use redoubt_io::Storage;
-use redoubt_protocol::SegmentCore;
+use redoubt_protocol::{ControlState, LogPositions, SegmentId, SegmentStartLsns, TruncationHistory};
 
-use super::{Node, Shard};
+use super::Shard;
+use super::pending::SlotWrite;
 use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
-use crate::state::{NodeState, SegmentState, encode_state, put_history_item};
+use crate::state::{NodeState, SegmentState, StateHeader, encode_state};
 
 /// The approximate size of one segment's state.
 const SEGMENT_STATE_BYTES: usize = 400;
@@ -18,80 +19,166 @@ const SEGMENT_STATE_BYTES: usize = 400;
 /// while those states take less than the chunk size divided by this value.
 const CHECKPOINT_THRESHOLD_DIVISOR: usize = 256;
 /// Forces a new checkpoint file of segment states once the states changed since the last one exceed the log chunk size
-/// divided by this. Until then, those states are repeated in each new log chunk.
+/// divided by this. Until then, those states are repeated in each slot and each new log chunk.
 const FORCED_CHECKPOINT_CHUNK_DIVISOR: usize = 8;
+/// How long the disk's reserved space may be used to create the slots' file.
+const SLOT_CREATION_RESERVE_DURATION: Duration = Duration::from_secs(1);
+
+/// The parts of each node's encoded state, and the number of segments that they list.
+struct EncodedStates {
+    parts_by_node: Vec<Vec<Vec<u8>>>,
+    segment_count: usize,
+}
 
 impl<S: Storage> Shard<S> {
-    /// Encodes the current state of each storage node that shares this shard, for the start of a new log chunk. Every
-    /// chunk repeats the segment states that changed since the last checkpoint. If that has cost more than a new
-    /// checkpoint would, writes the checkpoint first.
-    pub(super) async fn encode_node_states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
-        let (states, changed) = self.encode_changes_since_checkpoint();
+    /// Starts a new log chunk, which begins with every node's state. If repeating the changed states in every chunk has
+    /// cost more than a new checkpoint would, writes the checkpoint first.
+    pub(super) async fn start_new_log_chunk(&self) -> Result<(), ShardError> {
+        let saved_only = SlotWrite::default();
+        let mut states = self.encode_states(&saved_only);
         let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
-        let (room, log_id) =
-            (self.identity.borrow().log_chunk_bytes / SEGMENT_STATE_BYTES, self.identity.borrow().log_id);
-        self.checkpoint.borrow_mut().segment_states_rewritten += changed;
+        self.checkpoint.borrow_mut().segment_states_rewritten += states.segment_count;
         let has_paid = self.checkpoint.borrow().segment_states_rewritten > 2 * all;
-        if changed
-            <= room / if has_paid { CHECKPOINT_THRESHOLD_DIVISOR } else { FORCED_CHECKPOINT_CHUNK_DIVISOR }
-        {
-            return Ok(states);
+        let divisor = if has_paid { CHECKPOINT_THRESHOLD_DIVISOR } else { FORCED_CHECKPOINT_CHUNK_DIVISOR };
+        if states.segment_count > self.segment_states_per_chunk() / divisor {
+            self.write_checkpoint(&saved_only).await?;
+            states = self.encode_states(&saved_only);
         }
-        let number = self.checkpoint.borrow().sequence_number + 1;
+        self.log.begin_generation(&states.parts_by_node).await?;
+        self.writes.logged_slot_sequence.set(self.slots.sequence());
+        self.coalesce_state.request_tail_segment_trim();
+        let in_use = self.log.chunks().len() as u64;
+        self.update_counters(|counters| counters.chunks_in_use = in_use);
+        self.background_loop_wakeup.set();
+        Ok(())
+    }
+
+    /// Writes every node's state, with these changes, to a slot. No log write may be in progress.
+    pub(super) async fn write_slot(&self, changes: &SlotWrite) -> Result<(), ShardError> {
+        let states = self.encode_states(changes);
+        let is_short =
+            states.segment_count <= self.segment_states_per_chunk() / FORCED_CHECKPOINT_CHUNK_DIVISOR;
+        if is_short && self.slots.write(self.log.end(), &states.parts_by_node).await? {
+            return Ok(());
+        }
+        self.write_checkpoint(changes).await?;
+        let states = self.encode_states(changes);
+        match self.slots.write(self.log.end(), &states.parts_by_node).await? {
+            true => Ok(()),
+            false => Err(ShardError::DiskFull),
+        }
+    }
+
+    /// Creates the slots' file if the shard has none. On a full disk, the file gets reserved space, or else the space of
+    /// a free log file.
+    pub(super) async fn create_slots_if_missing(&self) -> Result<(), ShardError> {
+        let mut has_tried_reserve = false;
+        loop {
+            match self.slots.ensure_file(&*self.storage).await {
+                Err(error) if is_disk_full(&error) => {}
+                created => return Ok(created?),
+            }
+            if has_tried_reserve && !self.log.remove_free_file().await? {
+                return Err(ShardError::DiskFull);
+            }
+            if let Some(reserve) = self.storage.disk_reserve() {
+                reserve.unlock_temporarily(SLOT_CREATION_RESERVE_DURATION);
+            }
+            has_tried_reserve = true;
+        }
+    }
+
+    fn segment_states_per_chunk(&self) -> usize {
+        self.log.config().chunk_bytes / SEGMENT_STATE_BYTES
+    }
+
+    /// Writes a checkpoint of all segments, with these changes. On a full disk the last checkpoint stays.
+    async fn write_checkpoint(&self, changes: &SlotWrite) -> Result<(), ShardError> {
+        let node_state = |slot| {
+            let mut state = NodeState::default();
+            self.visit_segment_states(slot, changes, |control, start_lsns| {
+                state
+                    .segments
+                    .insert(control.address.segment, SegmentState { control: control.clone(), start_lsns });
+            });
+            state
+        };
         let next = Checkpoint {
-            sequence_number: number,
-            nodes: self.nodes.iter().map(full_node_state).collect(),
+            sequence_number: self.checkpoint.borrow().sequence_number + 1,
+            nodes: (0..self.nodes.len()).map(node_state).collect(),
             segment_states_rewritten: 0,
         };
-        match next.write(&*self.storage, log_id, self.options.cipher).await {
+        match next.write(&*self.storage, self.log.config().log_id.get(), self.options.cipher).await {
             Ok(()) => *self.checkpoint.borrow_mut() = next,
-            Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
+            Err(error) if is_disk_full(&error) => {}
             Err(error) => return Err(error.into()),
         }
-        Ok(self.encode_changes_since_checkpoint().0)
+        Ok(())
     }
 
-    /// Notes which truncation histories (LSN ranges truncated by recoveries) are written at the start of a new log
-    /// chunk. Pending writes of control state may refer to any history of the previous chunk, so if there are any,
-    /// those histories are added to `states` too.
-    pub(super) fn carry_over_truncation_histories(&self, states: &mut [Vec<Vec<u8>>]) {
-        for (node, parts) in self.nodes.iter().zip(states) {
-            let (mut earlier, mut known) = (node.logged_histories.take(), node.logged_histories.borrow_mut());
-            for history in node.segments.borrow().values().map(|core| &core.control_state().history) {
-                known.entry(history.epoch()).or_insert_with(|| Arc::clone(history));
-            }
-            if self.writes.pending_writes.borrow().has_urgent_writes() {
-                earlier.retain(|epoch, _| !known.contains_key(epoch));
-                earlier.values().for_each(|history| put_history_item(&mut parts[0], history));
-                known.append(&mut earlier);
-            }
-        }
-    }
-
-    /// Encodes each storage node's state as its difference from the checkpoint (a control file of segment states). Also
-    /// returns the number of segments whose state differs from the checkpoint.
-    fn encode_changes_since_checkpoint(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
-        let (checkpoint, mut changed) = (self.checkpoint.borrow(), 0);
-        let state = |(slot, node): (usize, &Node<S>)| {
-            let segments = node.segments.borrow();
-            let items = segments.iter().map(|(segment, core)| {
-                let kept = checkpoint.nodes.get(slot).and_then(|node| node.segments.get(segment));
-                let (control, point) = (core.control_state(), core.start_lsns());
-                let differs = kept.is_none_or(|kept| kept.start_lsns != point || kept.control != *control);
-                changed += usize::from(differs);
-                (control, differs.then_some(point))
+    /// Encodes each node's state, with these changes, as its difference from the checkpoint.
+    fn encode_states(&self, changes: &SlotWrite) -> EncodedStates {
+        let checkpoint = self.checkpoint.borrow();
+        let mut states = EncodedStates { parts_by_node: Vec::new(), segment_count: 0 };
+        for (slot, node) in self.nodes.iter().enumerate() {
+            let mut changed = Vec::new();
+            self.visit_segment_states(slot, changes, |control, start_lsns| {
+                let kept =
+                    checkpoint.nodes.get(slot).and_then(|node| node.segments.get(&control.address.segment));
+                if kept.is_none_or(|kept| kept.start_lsns != start_lsns || kept.control != *control) {
+                    changed.push(SegmentState { control: control.clone(), start_lsns });
+                }
             });
-            encode_state(node.store_commit_to_log(), checkpoint.sequence_number, items)
-        };
-        (self.nodes.iter().enumerate().map(state).collect(), changed)
+            let header = StateHeader {
+                store_id_and_sequence: node.store_commit_to_save(),
+                checkpoint_number: checkpoint.sequence_number,
+                slot_sequence: self.slots.sequence(),
+            };
+            states.segment_count += changed.len();
+            states.parts_by_node.push(encode_state(header, changed.iter()));
+        }
+        states
+    }
+
+    /// Visits the durable state of each of a node's segments, as it will be after these changes.
+    fn visit_segment_states(
+        &self,
+        slot: usize,
+        changes: &SlotWrite,
+        mut visit: impl FnMut(&ControlState, SegmentStartLsns),
+    ) {
+        let segments = self.nodes[slot].segments.borrow();
+        for (segment, core) in segments.iter() {
+            let control = changes.controls.get(&(slot, *segment)).unwrap_or(core.control_state());
+            let positions = changes.positions.get(&(slot, *segment));
+            visit(control, with_positions(core.start_lsns(), positions, &control.history));
+        }
+        let changed = changes.controls.range((slot, SegmentId::new(0))..(slot + 1, SegmentId::new(0)));
+        for (_, control) in changed.filter(|((_, segment), _)| !segments.contains_key(segment)) {
+            visit(control, SegmentStartLsns::default());
+        }
     }
 }
 
-fn full_node_state<S: Storage>(node: &Node<S>) -> NodeState {
-    let state = |core: &SegmentCore| SegmentState {
-        control: core.control_state().clone(),
-        start_lsns: core.start_lsns(),
-    };
-    let segments = node.segments.borrow().iter().map(|(segment, core)| (*segment, state(core))).collect();
-    NodeState { segments, ..NodeState::default() }
+/// Returns the restore point that a segment will have once it has persisted `positions` and `history`.
+fn with_positions(
+    mut point: SegmentStartLsns,
+    positions: Option<&LogPositions>,
+    history: &TruncationHistory,
+) -> SegmentStartLsns {
+    if let Some(positions) = positions {
+        point.read_floor = point.read_floor.max(positions.read_floor);
+        if history.clamp_to_untruncated(positions.vdl) > point.persisted_vdl {
+            point.persisted_vdl = positions.vdl;
+            point.pg_tail = positions.pg_tail;
+        }
+    }
+    point.persisted_vdl = history.clamp_to_untruncated(point.persisted_vdl);
+    point.pg_tail = history.clamp_to_untruncated(point.pg_tail);
+    point.read_floor = point.read_floor.min(point.persisted_vdl);
+    point
+}
+
+fn is_disk_full(error: &std::io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }

@@ -1,66 +1,55 @@
-//! Records in the log the oldest commit at which each page store may be opened (README, rule 11). A store at an older
+//! Records in a slot the oldest commit at which each page store may be opened (README, rule 11). A store at an older
 //! commit lacks records that have been recycled, so startup treats it as lost.
 
 use redoubt_io::Storage;
 
 use super::{Node, Shard};
-use crate::state::put_page_store_item;
 
 /// The commit required of a lost store once the log has dropped records without it. No store reaches this commit.
 const ABANDONED_SEQUENCE: u64 = u64::MAX;
 /// The commit that fills a rebuilt store. Before it, the store is empty.
 const REBUILD_SEQUENCE: u64 = 1;
 
-/// Returns the commit that a page store must have reached, given the store IDs and commits that its nodes have logged.
+/// Returns the commit that a page store must have reached, given the store IDs and commits that its nodes have saved.
 pub(super) fn required_sequence(store_id: u64, logged: &[(u64, u64)]) -> u64 {
     let own = logged.iter().filter(|(id, _)| *id == store_id).map(|(_, sequence)| *sequence).max();
-    // A rebuilt store gets a new ID, which reaches the log only later.
+    // A rebuilt store gets a new ID, which reaches a slot only later.
     own.unwrap_or(if logged.is_empty() { 0 } else { REBUILD_SEQUENCE })
 }
 
 impl<S: Storage> Node<S> {
-    /// Returns the store ID and the commit that the log records for this node.
-    pub(super) fn store_commit_to_log(&self) -> (u64, u64) {
+    /// Returns the store ID and the commit that this node saves in its state.
+    pub(super) fn store_commit_to_save(&self) -> (u64, u64) {
         let store = self.store.borrow();
         (store.store_id(), store.commit_sequence().max(self.lost_store_sequence.get()))
     }
 }
 
 impl<S: Storage> Shard<S> {
-    /// Writes the sequence number of each page store's latest commit to the log, and waits until that is durable. This
-    /// must precede recycling a log chunk. If a store later falls back to an older superblock, the logged number
+    /// Writes the sequence number of each page store's latest commit to a slot, and waits until that is durable. This
+    /// must precede recycling a log chunk. If a store later falls back to an older superblock, the saved number
     /// reveals that it lacks that chunk's records.
     pub(super) async fn log_page_store_commit_numbers(&self) {
-        if !self.is_running.get() || self.is_closed.get() {
-            // The state at the start of the next generation will record them.
+        if self.is_closed.get() {
+            // The next startup will record them.
             return;
         }
-        for (slot, node) in self.nodes.iter().enumerate() {
-            let mut items = Vec::new();
-            put_page_store_item(&mut items, node.store_commit_to_log());
-            self.writes.pending_writes.borrow_mut().push_store_commit(slot, items);
-        }
+        self.writes.pending_writes.borrow_mut().push_store_commits();
         self.writes.wake();
         self.writes.wait_for_store_commits().await;
     }
 
-    /// Logs what a restart must know before a chunk's records leave the log, and returns whether they may leave it.
+    /// Saves what a restart must know before a chunk's records leave the log, and returns whether they may leave it.
     ///
     /// That includes making the loss of any page store permanent. Otherwise a store that is readable again after a
     /// restart would serve outdated pages.
     pub(super) async fn prepare_to_retire_chunks(&self) -> bool {
-        let lost = || self.nodes.iter().filter(|node| node.needs_rebuild.get());
-        let may_retire = if self.is_running.get() {
-            // If every store is lost, the log has the only copy of its records, and a store may become readable again.
-            !self.are_all_stores_lost()
-        } else {
-            // Startup could log a new loss only with the write that overwrites a retired chunk, which may be torn.
-            lost().all(|node| node.lost_store_sequence.get() == ABANDONED_SEQUENCE)
-        };
-        if !may_retire {
+        // If every store is lost, the log has the only copy of its records, and a store may become readable again.
+        if self.are_all_stores_lost() {
             return false;
         }
-        lost().for_each(|node| node.lost_store_sequence.set(ABANDONED_SEQUENCE));
+        let lost = self.nodes.iter().filter(|node| node.needs_rebuild.get());
+        lost.for_each(|node| node.lost_store_sequence.set(ABANDONED_SEQUENCE));
         self.log_page_store_commit_numbers().await;
         !self.is_closed.get()
     }

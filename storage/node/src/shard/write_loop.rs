@@ -18,22 +18,25 @@ use super::receiver::StagingJob;
 use super::{LOCAL_PEERS_ADDRESS, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::inbox::WriteLoopMessages;
+use crate::log::block::BlockKind;
 use crate::log::position::LogGeneration;
-use crate::log::ring::MAX_REUSED_VEC_CAPACITY;
+use crate::log::ring::{MAX_REUSED_VEC_CAPACITY, WriteGroup};
 use crate::signal::Signal;
-use crate::state::{put_history_item, put_segment_item};
+use crate::state::put_slot_sequence_item;
 
 /// The state of the write loop: what it has to write, and whether the log has space for that.
 #[derive(Default)]
 pub(super) struct WriteState {
-    /// The records and state changes that are queued for the next log write.
+    /// The records and state changes that are queued for the log or a slot.
     pub(super) pending_writes: RefCell<PendingWrites>,
     pub(super) last_fill_report: Cell<LogFillReport>,
+    /// The number of the last slot write that the log records.
+    pub(super) logged_slot_sequence: Cell<u64>,
     pending_creations: RefCell<Vec<PendingSegmentCreation>>,
     wake_signal: Signal,
     is_waiting_for_space: Cell<bool>,
     partial_batch_generation: Cell<Option<LogGeneration>>,
-    /// Signalled once the node's log records the latest atomic update of each page store.
+    /// Signalled once a slot records the latest atomic update of each page store.
     store_commit_logged_signal: Signal,
 }
 
@@ -54,14 +57,14 @@ impl WriteState {
         self.partial_batch_generation.get()
     }
 
-    /// Waits until the log has recorded the page store commits (atomic updates of stored pages) that are queued for it,
+    /// Waits until a slot has recorded the page store commits (atomic updates of stored pages) that are queued for it,
     /// or until the shard is closed.
     pub(super) async fn wait_for_store_commits(&self) {
         self.store_commit_logged_signal.wait().await;
     }
 }
 
-/// A segment whose initial state is being written to the log.
+/// A segment whose initial state is being written to a slot.
 struct PendingSegmentCreation {
     create: CreateSegment,
     control: ControlState,
@@ -72,7 +75,7 @@ impl<S: Storage> Shard<S> {
     /// Receives messages and persists their effects, until the handle is closed.
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
         let (mut changes, mut completed) = (WriteLoopMessages::default(), Vec::new());
-        self.writes.partial_batch_generation.set(self.log.newest_generation());
+        self.writes.partial_batch_generation.set(Some(self.log.end().append_generation()));
         loop {
             // While records wait for space, no more of them are fetched.
             let max_bytes = if self.writes.is_waiting_for_space() {
@@ -264,8 +267,7 @@ impl<S: Storage> Shard<S> {
         {
             return self.reject_unknown_segment(from, create.to);
         }
-        let items = self.encode_control_items(slot, &SegmentStartLsns::default(), &control);
-        self.writes.pending_writes.borrow_mut().push_new_segment(slot, segment, items);
+        self.writes.pending_writes.borrow_mut().push_new_segment(slot, control.clone());
         creating.push(PendingSegmentCreation { create, control, requesters: vec![from] });
     }
 
@@ -312,13 +314,7 @@ impl<S: Storage> Shard<S> {
                 .borrow_mut()
                 .push_records(node_slot, address.segment, address.pg, token, batch, positions),
             SegmentOutput::PersistControl { token, control } => {
-                let items = self.encode_control_items(node_slot, &core.start_lsns(), &control);
-                self.writes.pending_writes.borrow_mut().push_control(
-                    node_slot,
-                    address.segment,
-                    token,
-                    items,
-                );
+                self.writes.pending_writes.borrow_mut().push_control(node_slot, token, control);
             }
             SegmentOutput::DiscardRecords { token } => {
                 self.writes.pending_writes.borrow_mut().discard(node_slot, address.segment, token);
@@ -364,73 +360,81 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Encodes a segment's control state (epochs and membership) for the log. Its truncation history is included unless
-    /// the current log chunk already has it.
-    fn encode_control_items(&self, slot: usize, point: &SegmentStartLsns, control: &ControlState) -> Vec<u8> {
-        let mut items = Vec::new();
-        if self.nodes[slot]
-            .logged_histories
-            .borrow_mut()
-            .insert(control.history.epoch(), control.history.clone())
-            .is_none()
-        {
-            put_history_item(&mut items, &control.history);
-        }
-        put_segment_item(&mut items, control, point);
-        items
-    }
-
-    /// Writes everything that is pending, as far as there is space for it.
+    /// Writes everything that is pending, except the records for which the log has no space.
     async fn persist_pending_writes(
         &self,
         completed: &mut Vec<CompletedWrite>,
         next: &mut WriteLoopMessages,
     ) -> Result<(), ShardError> {
-        // A chunk that was started from the reserve accepts records as soon as the reserve has been replenished.
-        let is_reserve_whole = self.log.free_chunk_count() >= RESERVED_CHUNKS;
-        let may_go_on = !self.writes.is_waiting_for_space()
-            || is_reserve_whole
-            || self.writes.pending_writes.borrow().has_urgent_writes();
-        if !may_go_on && !self.is_log_reserve_unlocked() && !self.try_start_next_chunk(false).await? {
-            return Ok(());
-        }
-        self.writes.is_waiting_for_space.set(false);
-        while !self.writes.pending_writes.borrow().is_empty() {
-            let mut load = self.writes.pending_writes.borrow_mut().take_batch();
-            // A chunk that was started from the reserve is not for records, because the writes that free space must
-            // still fit.
-            let wanted = match self.log.free_chunk_count() {
-                RESERVED_CHUNKS.. => load.groups.len(),
-                1.. if self.is_log_reserve_unlocked() => {
-                    self.log.count_groups_fitting_with_reserve(&load.groups).max(load.urgent_group_count())
-                }
-                _ => load.urgent_group_count(),
-            };
-            let was_well_begun = self.log.should_prepare_next_chunk();
-            let groups = &load.groups[..wanted];
-            let count = match self.should_precompress(groups) {
-                true => Box::pin(self.append_and_precompress(groups, next)).await?,
-                false => self.log.append(groups).await?,
-            };
-            if self.log.should_prepare_next_chunk() && !was_well_begun {
-                self.background_loop_wakeup.set();
+        let pending = &self.writes.pending_writes;
+        let mut has_space = true;
+        loop {
+            if !has_space {
+                pending.borrow_mut().move_positions_to_slot_write();
             }
-            self.update_counters(|counters| counters.log_writes += u64::from(count > 0));
-            load.complete_groups(count, completed);
-            if !load.is_partly_written
-                || completed.iter().any(|done| matches!(done, CompletedWrite::Records(..)))
-            {
-                self.writes.partial_batch_generation.set(self.log.newest_generation());
-            }
-            let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_group_count() > 0);
-            self.writes.pending_writes.borrow_mut().requeue_unwritten(load);
-            self.complete_writes(completed);
-            if !is_done && (count == wanted && count > 0 || !self.try_start_next_chunk(is_urgent).await?) {
-                self.writes.is_waiting_for_space.set(true);
-                break;
+            let slot_write = pending.borrow_mut().take_slot_write();
+            if let Some(mut slot_write) = slot_write {
+                self.write_slot(&slot_write).await?;
+                self.complete_writes(&mut slot_write.completed);
+            } else if has_space && pending.borrow().has_log_writes() {
+                has_space = self.prepare_to_append().await? && self.append_pending(completed, next).await?;
+            } else {
+                self.writes.is_waiting_for_space.set(pending.borrow().has_log_writes());
+                return Ok(());
             }
         }
-        Ok(())
+    }
+
+    /// Makes the log writable without using more of its reserve than is allowed, and returns whether that succeeded.
+    async fn prepare_to_append(&self) -> Result<bool, ShardError> {
+        if !self.log.is_writable() {
+            return self.try_start_next_chunk().await;
+        }
+        Ok(self.log.free_chunk_count() >= RESERVED_CHUNKS || self.ensure_chunks_beyond_reserve(0).await?)
+    }
+
+    /// Appends as many pending records and positions as fit in the current chunk, with one write and one flush. Returns
+    /// whether there is space for the others.
+    async fn append_pending(
+        &self,
+        completed: &mut Vec<CompletedWrite>,
+        next: &mut WriteLoopMessages,
+    ) -> Result<bool, ShardError> {
+        let mut batch = self.writes.pending_writes.borrow_mut().take_batch();
+        let slot_sequence = self.slots.sequence();
+        let lacks_sequence = slot_sequence > self.writes.logged_slot_sequence.get();
+        if lacks_sequence {
+            // These records may depend on that slot write, so a startup that finds them must notice its loss.
+            let mut item = Vec::new();
+            put_slot_sequence_item(&mut item, slot_sequence);
+            batch.groups.insert(0, WriteGroup::of_items(BlockKind::StateChanges, 0, item));
+        }
+        let was_well_begun = self.log.should_prepare_next_chunk();
+        let count = match self.should_precompress(&batch.groups) {
+            true => Box::pin(self.append_and_precompress(&batch.groups, next)).await?,
+            false => self.log.append(&batch.groups).await?,
+        };
+        if self.log.should_prepare_next_chunk() && !was_well_begun {
+            self.background_loop_wakeup.set();
+        }
+        if count > 0 {
+            self.writes.is_waiting_for_space.set(false);
+            self.writes.logged_slot_sequence.set(slot_sequence);
+            self.update_counters(|counters| counters.log_writes += 1);
+        }
+        if lacks_sequence {
+            batch.groups.remove(0);
+        }
+        batch.complete_groups(count.saturating_sub(lacks_sequence.into()), completed);
+        if !batch.is_partly_written
+            || completed.iter().any(|done| matches!(done, CompletedWrite::Records(..)))
+        {
+            self.writes.partial_batch_generation.set(self.log.newest_generation());
+        }
+        let is_done = batch.groups.is_empty();
+        self.writes.pending_writes.borrow_mut().requeue_unwritten(batch);
+        self.complete_writes(completed);
+        Ok(is_done || self.try_start_next_chunk().await?)
     }
 
     /// Notifies the segments' state machines of the writes that are now durable, and processes their outputs.
@@ -447,11 +451,8 @@ impl<S: Storage> Shard<S> {
                     self.finish_segment_creation(slot, segment);
                     continue;
                 }
-                CompletedWrite::PageStoreCommit(slot) => {
-                    // These are written in node order, so the last node's completes them all.
-                    if slot + 1 == self.nodes.len() {
-                        self.writes.store_commit_logged_signal.set();
-                    }
+                CompletedWrite::StoreCommits => {
+                    self.writes.store_commit_logged_signal.set();
                     continue;
                 }
                 _ => {}
@@ -462,7 +463,7 @@ impl<S: Storage> Shard<S> {
                 CompletedWrite::Positions(_, _, token) => core.on_vdl_and_read_floor_persisted(token),
                 CompletedWrite::Records(_, _, token) => core.on_persisted(token),
                 CompletedWrite::Control(_, _, token) => core.on_control_persisted(token),
-                CompletedWrite::SegmentCreated(..) | CompletedWrite::PageStoreCommit(_) => {}
+                CompletedWrite::SegmentCreated(..) | CompletedWrite::StoreCommits => {}
             }
             self.process_outputs(slot, core);
         }
@@ -470,18 +471,23 @@ impl<S: Storage> Shard<S> {
         completed.shrink_to(MAX_REUSED_VEC_CAPACITY);
     }
 
-    /// Starts a new log chunk, and returns whether there is space now. The log keeps a few chunks in reserve. They are
-    /// used only if `is_urgent` is set, or a writer has asked to use them.
-    async fn try_start_next_chunk(&self, is_urgent: bool) -> Result<bool, ShardError> {
+    /// Starts a new log chunk, and returns whether there is space now.
+    async fn try_start_next_chunk(&self) -> Result<bool, ShardError> {
         self.background_loop_wakeup.set();
-        let is_urgent =
-            is_urgent || self.is_log_reserve_unlocked() && self.log.free_chunk_count() >= RESERVED_CHUNKS;
-        // The reserve consists of existing files, so that a full device cannot take it away.
-        let wanted = if is_urgent { 1 } else { RESERVED_CHUNKS + 1 };
-        if !is_urgent && self.is_reserved_disk_space_in_use() || !self.log.ensure_free_chunks(wanted).await? {
+        if !self.ensure_chunks_beyond_reserve(1).await? {
             return Ok(false);
         }
         self.start_new_log_chunk().await?;
         Ok(true)
+    }
+
+    /// Creates log files until `count` are free besides the reserve, and returns whether they may be used (README, rule
+    /// 6). The reserve consists of existing files, so that a full device cannot take it away.
+    async fn ensure_chunks_beyond_reserve(&self, count: usize) -> Result<bool, ShardError> {
+        if self.is_log_reserve_unlocked() {
+            return Ok(self.log.ensure_free_chunks(count).await?);
+        }
+        Ok(!self.is_reserved_disk_space_in_use()
+            && self.log.ensure_free_chunks(RESERVED_CHUNKS + count).await?)
     }
 }

@@ -265,32 +265,20 @@ fn a_transfer_ends_although_later_records_have_filled_the_disk() {
     assert_eq!(nodes.scl(0), last_lsn, "{:?}", nodes.counters());
 }
 
-/// The newest chunk's first write may be torn. An index on that chunk would make the tear look like corruption.
+/// The newest chunk's first write may be torn. Its index must not make the tear look like corruption.
 #[test]
-fn a_start_that_a_full_disk_refuses_seals_no_chunk() {
+fn a_chunk_whose_first_write_is_torn_is_not_treated_as_damage() {
     let mut nodes = ShardHarness::new(64);
     (0..200).for_each(|n| nodes.append_record(n % 8, LONG_ITEM_BYTES, &all_nodes(), false));
-    nodes.storage.set_capacity_bytes(Some(nodes.storage.used_bytes()));
-    nodes.send_vdl_and_read_floor(&all_nodes());
-    let footers = |nodes: &ShardHarness| {
-        let files =
-            (0..64).filter_map(|number| nodes.storage.durable_contents(&format!("log/chunk-{number:05}")));
-        Vec::from_iter(files.map(|bytes| bytes[bytes.len() - 4096..].to_vec()))
-    };
-    let footers_before = footers(&nodes);
-    // Starts that are killed during their first write use up the free files.
-    let is_refused = (0..200).any(|seed| {
-        nodes.is_paused = true;
+    for seed in 0..10 {
         nodes.restart(seed);
         nodes.storage.pause_flushes();
-        nodes.is_paused = false;
         nodes.send_vdl_and_read_floor(&all_nodes());
-        matches!(nodes.exit_error, Some(redoubt_node::ShardError::DiskFull))
-    });
-    assert!(is_refused);
-    assert!(footers(&nodes) == footers_before);
-    nodes.storage.set_capacity_bytes(None);
-    nodes.restart(0);
+        assert!(nodes.storage.paused_flush_count() > 0);
+        nodes.restart(seed);
+        nodes.restart(seed);
+        assert!(all_nodes().into_iter().all(|node| nodes.status(node).is_undamaged), "seed {seed}");
+    }
     for node in all_nodes() {
         (0..8).for_each(|page| nodes.check_page(node, page));
     }

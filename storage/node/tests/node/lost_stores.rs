@@ -1,7 +1,7 @@
 //! Tests that a page store which lacks recycled records is never trusted again, however often the shard restarts.
 
 use redoubt_io::block_on;
-use redoubt_node::{ShardError, image_offsets};
+use redoubt_node::image_offsets;
 
 use crate::log_recycling::{LONG_ITEM_BYTES, store_file};
 use crate::nodes::{ShardHarness, all_nodes};
@@ -48,7 +48,7 @@ fn an_outdated_store_is_still_lost_after_a_second_restart() {
     restart_and_check_page(&mut nodes, 4, 7);
 }
 
-/// Every start takes a log file. The log is far below its size limit, but the disk has no room for another file.
+/// The log is far below its size limit, but the disk has no room for another file.
 #[test]
 fn a_shard_with_a_lost_store_starts_repeatedly_on_a_full_disk() {
     let mut nodes = ShardHarness::new(64);
@@ -174,7 +174,7 @@ fn an_old_store_with_one_superblock_is_not_trusted_if_the_state_is_corrupt_too()
     }
 }
 
-/// After a restart, records wait briefly while the reserve of log files is replenished. The log is not full then.
+/// After a restart, records wait briefly while a log file is created. The log is not full then.
 #[test]
 fn a_lone_node_keeps_its_store_while_records_wait_for_a_new_log_file() {
     let mut nodes = ShardHarness::with_local_nodes(64, 1);
@@ -199,7 +199,6 @@ fn a_lone_node_keeps_its_store_while_records_wait_for_a_new_log_file() {
     nodes.check_page(0, 7);
 }
 
-/// Startup could log the loss only with the write that overwrites a chunk, and that write may be torn.
 #[test]
 fn startup_never_gives_up_a_store() {
     let mut nodes = ShardHarness::with_local_nodes(64, 1);
@@ -211,7 +210,7 @@ fn startup_never_gives_up_a_store() {
     nodes.storage.damage(&file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
     nodes.storage.set_capacity_bytes(Some(nodes.storage.used_bytes() + 2 * SUPERBLOCK_BYTES as u64));
     (0..6).for_each(|_| nodes.restart(0));
-    assert!(matches!(nodes.exit_error, Some(ShardError::DiskFull)), "{:?}", nodes.exit_error);
+    assert_eq!(nodes.counters().unreadable_stores, 1);
     nodes.storage.set_capacity_bytes(None);
     nodes.storage.damage(&file, 0, &intact);
     restart_with_new_epoch(&mut nodes, 3);

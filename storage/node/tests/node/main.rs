@@ -9,3 +9,4 @@ mod nodes;
 mod page_store;
 mod poll;
 mod rng;
+mod slots;

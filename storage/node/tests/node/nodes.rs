@@ -24,8 +24,8 @@ use redoubt_page::{
 use redoubt_protocol::{
     Address, Append, BatchBuilder, CreateSegment, Epochs, GapFill, GapFillSender, GroupMember, ImageRequest,
     Membership, Message, NodeId, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch, RequestId,
-    Seal, SegmentId, SenderId, StatusRequest, TransferredPages, TruncationHistory, VolumeId, WriteHistory,
-    Zone,
+    Seal, SegmentId, SenderId, Status, StatusRequest, TransferredPages, TruncationHistory, VolumeId,
+    WriteHistory, Zone,
 };
 
 use crate::poll::{expect_ready, poll_once};
@@ -102,7 +102,16 @@ impl ShardHarness {
 
     /// Like `new`, but only the first `local_node_count` nodes are in the shard. The others are unreachable.
     pub fn with_local_nodes(chunks: u64, local_node_count: u16) -> ShardHarness {
-        let options = ShardOptions {
+        Self::with_options(chunks, local_node_count, |_| ())
+    }
+
+    /// Like `with_local_nodes`, but `change` may change the shard's options.
+    pub fn with_options(
+        chunks: u64,
+        local_node_count: u16,
+        change: impl FnOnce(&mut ShardOptions),
+    ) -> ShardHarness {
+        let mut options = ShardOptions {
             log_bytes: chunks << 20,
             chunk_bytes: 1 << 20,
             coalesce_threshold_chunks: 1,
@@ -115,6 +124,7 @@ impl ShardHarness {
             scrub_period_ticks: 0,
             cipher: None,
         };
+        change(&mut options);
         let members = (0..NODES).map(|node| GroupMember {
             segment: address(usize::from(node)).segment,
             node: NodeId::new(node),
@@ -247,6 +257,21 @@ impl ShardHarness {
     pub fn counters(&self) -> ShardCounters {
         assert!(self.exit_error.is_none(), "the nodes ended: {:?}", self.exit_error);
         self.handle.counters()
+    }
+
+    /// Asks a node for the status of its segment.
+    pub fn status(&mut self, node: usize) -> Status {
+        self.request_status(node, RequestId::new(0))
+    }
+
+    /// Like `status`, with a request ID that may have a meaning of its own.
+    pub fn request_status(&mut self, node: usize, request: RequestId) -> Status {
+        self.send(Message::StatusRequest(StatusRequest { to: address(node), request }));
+        let status = self.responses.iter().find_map(|message| match message {
+            Message::Status(status) => Some(Status::clone(status)),
+            _ => None,
+        });
+        status.unwrap_or_else(|| panic!("no status: {:?} {:?}", self.responses, self.exit_error))
     }
 
     /// Returns the SCL that a node has acknowledged.
@@ -438,8 +463,7 @@ fn a_sealed_newest_chunk_is_not_treated_as_damage() {
     assert!(expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some());
     nodes.restart(0);
     for node in all_nodes() {
-        nodes.send(Message::StatusRequest(StatusRequest { to: address(node), request: RequestId::new(0) }));
-        let [Message::Status(status)] = &nodes.responses[..] else { panic!("{:?}", nodes.responses) };
+        let status = nodes.status(node);
         assert_eq!(
             (status.is_undamaged, status.volume_epoch, status.scl),
             (true, VolumeEpoch::new(3), nodes.last_lsn)

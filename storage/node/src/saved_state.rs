@@ -1,0 +1,159 @@
+//! Recovers the state of a shard's nodes from the slots, the log and the checkpoint.
+//!
+//! A node's state is in the newest slot or at the start of the newest chunk, whichever was written later. A slot
+//! records the end of the log, and the log the number of the last slot write. So each reveals a loss in the other.
+
+use std::collections::BTreeMap;
+
+use redoubt_io::Storage;
+
+use crate::checkpoint::Checkpoint;
+use crate::error::ShardError;
+use crate::log::block::BlockKind;
+use crate::log::open::ScannedChunk;
+use crate::log::position::{LogEnd, LogGeneration};
+use crate::log::ring::{Log, LogConfig};
+use crate::slots::{Slot, Slots};
+use crate::state::{MISSING_HISTORY_ERROR, NodeState};
+
+/// The state of all nodes of a shard, as far as it could be recovered.
+pub(crate) struct SavedState<S: Storage> {
+    pub(crate) nodes: Vec<RecoveredNode>,
+    pub(crate) checkpoint: Checkpoint,
+    pub(crate) slots: Slots<S::Log>,
+    /// Whether the last slot write may be lost, so that the nodes' states may be outdated.
+    pub(crate) is_slot_lost: bool,
+}
+
+/// A node's state, as far as it could be recovered.
+pub(crate) struct RecoveredNode {
+    pub(crate) state: NodeState,
+    /// Whether some of the node's flushed data is unreadable.
+    pub(crate) has_corruption: bool,
+    /// Whether a slot or a chunk has the node's complete state. Otherwise the node holds no segments.
+    pub(crate) is_found: bool,
+}
+
+impl<S: Storage> SavedState<S> {
+    /// Reads the state without changing any file. Chunks that have to be scanned for it are added to `scanned`.
+    /// `has_slots` is false for a shard that was last used by release 0.6.0 or earlier.
+    pub(crate) async fn recover(
+        storage: &S,
+        log: &Log<S>,
+        scanned: &mut Vec<ScannedChunk>,
+        has_slots: bool,
+    ) -> Result<Self, ShardError> {
+        let config: &LogConfig = log.config();
+        let checkpoint = Checkpoint::read(storage, config.log_id.get(), config.cipher).await?;
+        let slots = Slots::new(config);
+        let newest = if has_slots { slots.read(storage).await? } else { None };
+        let mut nodes = Vec::new();
+        for index in 0..config.nodes.len() {
+            let mut node = recover_node(log, scanned, newest.as_ref(), index).await?;
+            if node.is_found {
+                add_checkpointed_segments(&mut node.state, &checkpoint, index)?;
+            }
+            nodes.push(node);
+        }
+        let logged_sequence = nodes.iter().map(|node| node.state.slot_sequence).max().unwrap_or(0);
+        let is_slot_lost = has_slots && newest.as_ref().is_none_or(|slot| slot.sequence < logged_sequence);
+        nodes.iter_mut().for_each(|node| node.has_corruption |= is_slot_lost);
+        slots.continue_after(logged_sequence);
+        if let Some(slot) = newest {
+            log.continue_after(slot.log_end.generation);
+        }
+        Ok(Self { nodes, checkpoint, slots, is_slot_lost })
+    }
+}
+
+/// Recovers the state of the node with this index in the shard, and checks the blocks that it has logged since.
+async fn recover_node<S: Storage>(
+    log: &Log<S>,
+    scanned: &mut Vec<ScannedChunk>,
+    slot: Option<&Slot>,
+    index: usize,
+) -> Result<RecoveredNode, ShardError> {
+    let node = log.nodes()[index];
+    let log_end = slot.map(|slot| slot.log_end);
+    let mut has_corruption = false;
+    let mut found = None;
+    for chunk in log.chunks().into_iter().rev() {
+        if log_end.is_some_and(|end| chunk.generation < end.append_generation()) {
+            break;
+        }
+        // A chunk is sealed concurrently with the start of the next generation, so the newest state may be in a chunk
+        // that was not scanned.
+        let at = scanned.partition_point(|other| other.generation < chunk.generation);
+        if scanned.get(at).is_none_or(|other| other.generation != chunk.generation) {
+            scanned.insert(at, log.rescan(&chunk).await?);
+        }
+        if log_end.is_some_and(|end| chunk.generation == end.generation) {
+            break;
+        }
+        if let Some(parts) = scanned[at].scan.node_state_parts(&scanned[at].bytes, node) {
+            let mut state = NodeState::default();
+            parts.into_iter().try_for_each(|part| state.apply_items(part))?;
+            found = Some((state, chunk.generation));
+            break;
+        }
+        // In an unsealed chunk, the missing state may just be a torn write.
+        has_corruption |= chunk.is_sealed();
+    }
+    let in_slot = || Some((slot?.nodes.get(index)?.clone(), log_end?.append_generation()));
+    let Some((mut state, since)) = found.or_else(in_slot) else {
+        return Ok(RecoveredNode { state: NodeState::default(), has_corruption: true, is_found: false });
+    };
+    let recent = &scanned[scanned.partition_point(|chunk| chunk.generation < since)..];
+    has_corruption |= lacks_flushed_blocks(log, recent, since, log_end, index);
+    for chunk in recent {
+        for block in
+            chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::StateChanges)
+        {
+            // Up to release 0.6.0, promises were logged, and their history only once per generation. A torn write may
+            // lose the history but keep an item that refers to it.
+            let may_be_torn = block.header.flushed_position == chunk.scan.flushed_position;
+            let applied = state.apply_items(&chunk.bytes[block.payload.clone()]);
+            has_corruption |= applied.is_err_and(|error| error != MISSING_HISTORY_ERROR || !may_be_torn);
+        }
+    }
+    Ok(RecoveredNode { state, has_corruption, is_found: true })
+}
+
+/// Whether a block that the node has flushed is missing in `recent`, the chunks from generation `since` on.
+fn lacks_flushed_blocks<S: Storage>(
+    log: &Log<S>,
+    recent: &[ScannedChunk],
+    since: LogGeneration,
+    log_end: Option<LogEnd>,
+    index: usize,
+) -> bool {
+    let log_end = log_end.filter(|end| end.generation == since);
+    if log_end.is_some() && recent.first().is_none_or(|chunk| chunk.generation != since) {
+        return true;
+    }
+    recent.iter().enumerate().any(|(at, chunk)| {
+        let by_next = recent.get(at + 1).and_then(|next| next.scan.previous_chunk_block_counts(&next.bytes));
+        let by_slot = log_end.filter(|_| at == 0).map(|end| end.blocks_per_node);
+        let flushed = by_next.iter().chain(&by_slot).map(|counts| counts[index]).max();
+        chunk.scan.has_corruption(log.nodes()[index], index, flushed.unwrap_or(0))
+    })
+}
+
+/// Completes a node's state with the segments that have not changed since the checkpoint.
+fn add_checkpointed_segments(
+    state: &mut NodeState,
+    checkpoint: &Checkpoint,
+    index: usize,
+) -> Result<(), ShardError> {
+    if state.checkpoint_number > checkpoint.sequence_number {
+        return Err(ShardError::Unusable("its file \"segments\" is missing or out of date".into()));
+    }
+    for (segment, kept) in checkpoint.nodes.get(index).iter().flat_map(|node| &node.segments) {
+        state.segments.entry(*segment).or_insert_with(|| kept.clone());
+    }
+    // A segment that a newer one of the same protection group has replaced may still be listed.
+    let newest: BTreeMap<_, _> =
+        state.segments.iter().map(|(segment, kept)| (kept.control.address.pg, *segment)).collect();
+    state.segments.retain(|segment, kept| newest[&kept.control.address.pg] == *segment);
+    Ok(())
+}

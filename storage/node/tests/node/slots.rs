@@ -1,0 +1,195 @@
+//! Tests that promises and store commits need no space in the log, and that the slots protect them.
+
+use redoubt_io::Storage;
+use redoubt_node::{SLOTS_FILE_NAME, SalvagedShard, SalvagedVolume, ShardError};
+use redoubt_protocol::USE_DISK_RESERVE_REQUEST_ID;
+
+use crate::log_recycling::LONG_ITEM_BYTES;
+use crate::nodes::{ShardHarness, all_nodes};
+use crate::poll::expect_ready;
+
+const BLOCK_BYTES: usize = 4096;
+
+fn log_files(nodes: &ShardHarness) -> Vec<Vec<u8>> {
+    (0..64).filter_map(|number| nodes.storage.durable_contents(&format!("log/chunk-{number:05}"))).collect()
+}
+
+fn slots_file(nodes: &ShardHarness) -> Vec<u8> {
+    nodes.storage.durable_contents(SLOTS_FILE_NAME).expect("it exists")
+}
+
+/// Appends records without a VDL until the log takes no more.
+fn fill_log(nodes: &mut ShardHarness) {
+    nodes.omits_vdl = true;
+    while nodes.scl(0) == nodes.last_lsn {
+        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    }
+    nodes.omits_vdl = false;
+}
+
+/// Returns nodes of which the first has just promised epoch 3, and the offsets of the copies of that slot.
+fn nodes_with_new_promise() -> (ShardHarness, Vec<u64>) {
+    let mut nodes = ShardHarness::new(6);
+    nodes.append_record(1, 100, &all_nodes(), true);
+    let before = slots_file(&nodes);
+    nodes.seal(3, &[0]);
+    let after = slots_file(&nodes);
+    let changed = (0..after.len())
+        .step_by(BLOCK_BYTES)
+        .filter(|at| before[*at..][..BLOCK_BYTES] != after[*at..][..BLOCK_BYTES]);
+    (nodes, changed.map(|at| at as u64).collect())
+}
+
+#[track_caller]
+fn assert_refuses_to_start(nodes: &mut ShardHarness, reason: &str) {
+    for seed in 0..2 {
+        nodes.restart(seed);
+        let error = &nodes.exit_error;
+        assert!(matches!(error, Some(ShardError::Unusable(text)) if text.contains(reason)), "{error:?}");
+    }
+}
+
+#[test]
+fn starts_and_promises_on_a_full_disk_leave_the_log_alone() {
+    let mut nodes = ShardHarness::with_small_disk(6);
+    fill_log(&mut nodes);
+    // The first start writes the index of the last chunk.
+    nodes.restart(0);
+    let before = log_files(&nodes);
+    for epoch in 3..20 {
+        nodes.seal(epoch, &all_nodes());
+        nodes.write_history(&all_nodes());
+        nodes.restart(epoch);
+        let status = nodes.status(5);
+        assert_eq!(
+            (status.is_undamaged, status.history_epoch.get(), status.scl),
+            (true, epoch, nodes.scl(5))
+        );
+    }
+    assert!(log_files(&nodes) == before);
+}
+
+#[test]
+fn a_log_without_a_free_byte_is_freed() {
+    let mut nodes = ShardHarness::with_small_disk(6);
+    fill_log(&mut nodes);
+    assert_eq!(nodes.counters().chunks_in_use, 4);
+    nodes.request_status(0, USE_DISK_RESERVE_REQUEST_ID);
+    fill_log(&mut nodes);
+    assert_eq!(nodes.counters().chunks_in_use, 6);
+    nodes.restart(0);
+    let before = log_files(&nodes).len();
+    (0..10).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
+    assert!(nodes.counters().chunks_recycled >= 5, "{:?}", nodes.counters());
+    assert!(log_files(&nodes).len() <= before);
+    nodes.copy_missing_record(nodes.vdl());
+    assert_eq!(nodes.scl(0), nodes.last_lsn);
+    nodes.restart(1);
+    (0..3).for_each(|page| nodes.check_page(0, page));
+}
+
+#[test]
+fn positions_for_which_the_log_has_no_space_survive_a_restart() {
+    let mut nodes = ShardHarness::with_small_disk(6);
+    fill_log(&mut nodes);
+    // The read floor holds every chunk.
+    nodes.append_record(0, LONG_ITEM_BYTES, &all_nodes(), false);
+    nodes.restart(0);
+    assert_eq!(nodes.counters().chunks_recycled, 0);
+    assert_eq!(nodes.status(0).persisted_vdl, nodes.vdl());
+}
+
+#[test]
+fn a_commit_takes_one_flush_and_no_slot() {
+    let mut nodes = ShardHarness::new(6);
+    let before = slots_file(&nodes);
+    let flushes = nodes.storage.flush_count();
+    (0..5).for_each(|page| nodes.append_record(page, 100, &all_nodes(), true));
+    assert_eq!(nodes.storage.flush_count(), flushes + 5);
+    assert!(slots_file(&nodes) == before);
+}
+
+#[test]
+fn a_promise_survives_the_loss_of_any_two_blocks() {
+    for intact in 0..3 {
+        let (mut nodes, mut copies) = nodes_with_new_promise();
+        copies.remove(intact);
+        nodes.storage.damage(SLOTS_FILE_NAME, copies[0] + 100, &[0x77]);
+        nodes.storage.inject_bad_sector(SLOTS_FILE_NAME, copies[1]);
+        for seed in 0..2 {
+            nodes.restart(seed);
+            let status = nodes.status(0);
+            assert_eq!((status.is_undamaged, status.volume_epoch.get()), (true, 3));
+        }
+    }
+}
+
+#[test]
+fn a_torn_slot_is_not_treated_as_damage() {
+    let mut nodes = ShardHarness::new(6);
+    let mut promised = 2;
+    for epoch in 3..40 {
+        nodes.storage.pause_flushes();
+        nodes.seal(epoch, &[0]);
+        nodes.restart(epoch);
+        let status = nodes.status(0);
+        assert!(status.is_undamaged && [promised, epoch].contains(&status.volume_epoch.get()), "{status:?}");
+        promised = status.volume_epoch.get();
+    }
+}
+
+#[test]
+fn a_lost_slot_is_noticed_and_the_pages_can_be_salvaged() {
+    for loss in ["missing", "garbled", "outdated", "unreadable"] {
+        let (mut nodes, copies) = nodes_with_new_promise();
+        let outdated = slots_file(&nodes);
+        match loss {
+            "missing" => expect_ready(nodes.storage.remove(SLOTS_FILE_NAME)).expect("removed"),
+            "garbled" => nodes.storage.damage(SLOTS_FILE_NAME, 0, &vec![0x77; outdated.len()]),
+            "unreadable" => {
+                copies.iter().for_each(|at| nodes.storage.inject_bad_sector(SLOTS_FILE_NAME, *at))
+            }
+            _ => {
+                nodes.write_history(&all_nodes());
+                nodes.append_record(1, 100, &all_nodes(), true);
+                nodes.storage.damage(SLOTS_FILE_NAME, 0, &outdated);
+            }
+        }
+        assert_refuses_to_start(&mut nodes, "\"slots\" is missing, damaged or out of date");
+    }
+    let mut nodes = ShardHarness::new(6);
+    (0..100).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    expect_ready(nodes.storage.remove(SLOTS_FILE_NAME)).expect("removed");
+    nodes.storage.kill(0);
+    let shard = expect_ready(SalvagedShard::open(nodes.storage.clone().into(), None)).expect("opened");
+    let volume = expect_ready(SalvagedVolume::from_shards(&[shard])).expect("a volume");
+    assert_eq!(volume.target_lsn, nodes.last_lsn);
+    assert!(nodes.storage.durable_contents(SLOTS_FILE_NAME).is_none());
+}
+
+#[test]
+fn a_slot_reveals_the_loss_of_the_last_log_write() {
+    for is_sealed in [false, true] {
+        let mut nodes = ShardHarness::with_local_nodes(6, 1);
+        let before = log_files(&nodes).swap_remove(0);
+        nodes.append_record(1, 100, &[0], true);
+        if is_sealed {
+            nodes.seal(3, &[0]);
+        }
+        nodes.storage.damage("log/chunk-00000", 0, &before);
+        nodes.restart(0);
+        assert_eq!(nodes.status(0).is_undamaged, !is_sealed);
+    }
+}
+
+#[test]
+fn slots_are_encrypted() {
+    const ZSTD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
+    for cipher in [None, Some(redoubt_crypto::Cipher::new([7; 32]))] {
+        let mut nodes = ShardHarness::with_options(6, 6, |options| options.cipher = cipher);
+        nodes.seal(3, &all_nodes());
+        assert_eq!(slots_file(&nodes).windows(4).any(|bytes| bytes == ZSTD_MAGIC), cipher.is_none());
+        nodes.restart(0);
+        assert_eq!(nodes.status(0).volume_epoch.get(), 3);
+    }
+}
