@@ -19,5 +19,6 @@ pub fn run(version: &'static str) -> std::process::ExitCode {
     program::set_version(version);
     program::raise_open_file_limit();
     redoubt_extensions::register_extensions(&[redoubt_postgis::EXTENSION]);
+    redoubt_session::register_columnar_engine(&redoubt_columnar::DataFusion);
     cli::run(hangups)
 }

@@ -41,7 +41,7 @@ const CRATE_LAYERS: &[(&str, &[&str])] = &[
     ("plan", &["sql", "analyze", "catalog", "functions", "error", "version"]),
     ("exec", &["crypto", "page", "plan", "analyze", "catalog", "access", "txn", "buffer", "functions", "error", "version"]),
     ("columnar", &["exec", "plan", "analyze", "access", "txn", "buffer", "functions", "error", "version"]),
-    ("statement", &["columnar", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error", "version"]),
+    ("statement", &["page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error", "version"]),
     ("routines", &["statement", "page", "exec", "plan", "analyze", "sql", "catalog", "txn", "functions", "error", "version"]),
     ("extensions", &["sql", "catalog", "functions", "error", "version"]),
     ("postgis", &["extensions", "catalog", "functions", "error", "version"]),

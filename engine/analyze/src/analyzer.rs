@@ -5,7 +5,8 @@ use crate::names::scope::Scope;
 use crate::query::{Cte, RangeTblEntry, WindowClause};
 use redoubt_catalog::CatalogView;
 use redoubt_error::PgResult;
-use redoubt_functions::{Env, Oid};
+use redoubt_functions::{Env, Oid, RelationUse};
+use std::sync::Arc;
 
 /// The clause or context in which an expression appears. It decides which constructs are allowed, and is named in error
 /// messages (as in PostgreSQL).
@@ -106,6 +107,10 @@ pub(crate) struct QueryLevel {
     pub has_target_srfs: bool,
     /// The clause that contains the expression being analyzed.
     pub expr_kind: Option<ParseExprKind>,
+    /// What the statement does with all items of this level's FROM clause.
+    pub from_use: RelationUse,
+    /// The FROM items that a clause such as FOR UPDATE OF names.
+    pub locked_names: Vec<Arc<str>>,
 }
 
 /// The state for analyzing one statement. Query levels form a stack: the last is the query being analyzed, and a
@@ -123,6 +128,8 @@ pub struct Analyzer<'a> {
     /// not be executed.
     pub(crate) allows_view_cycles: bool,
     pub(crate) depth: NestingDepth,
+    /// The [`QueryLevel::from_use`] of the next level, which is that of a view or a subquery in FROM.
+    pub(crate) next_level_use: RelationUse,
     /// The old and new type of a composite type's field. Set if a stored row constructor needed a cast because the
     /// field's type has changed since it was stored.
     pub(crate) old_and_new_field_types: Option<[Oid; 2]>,

@@ -376,6 +376,10 @@ pub(crate) fn row_id(tid: Tid) -> RowId {
 }
 
 impl Store for PageStore<'_> {
+    fn current_lsn(&self) -> Option<Lsn> {
+        Some(self.snapshot_lsn())
+    }
+
     fn scan(&self, catalog: &'static SystemCatalog, visit: &mut RowVisitor<'_>) -> PgResult<()> {
         scan_heap(self.heap(catalog)?, catalog, &self.snapshot(), visit)
     }

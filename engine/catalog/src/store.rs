@@ -17,6 +17,11 @@ pub type RowVisitor<'a> = dyn FnMut(RowId, &[Datum]) -> PgResult<()> + 'a;
 
 /// Read access to the catalog rows that are visible to one snapshot.
 pub trait Store {
+    /// Returns the LSN to which a lock has advanced the store's snapshot, if it has one that can advance.
+    fn current_lsn(&self) -> Option<redoubt_page::Lsn> {
+        None
+    }
+
     /// Visits every visible row of a catalog, in physical order.
     ///
     /// # Errors

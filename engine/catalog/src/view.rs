@@ -342,16 +342,18 @@ impl<'a> CatalogView<'a> {
         self.session.dependency_recorder.add_key(key);
         let (local, cache) = (&self.session.local, self.session.cache_for_lookup(key.lookup));
         if local.is_modified() {
+            // A lock may have advanced the store since this view was created.
+            let read_lsn = self.store.current_lsn().unwrap_or(self.snapshot_lsn);
             let state = local.state.lock();
             if state.changed_keys.contains(&key) {
                 if let Some((read_at, answer)) = state.lookup_results.get(&key)
-                    && (self.snapshot_lsn <= *read_at || cache.is_unchanged(&key, *read_at))
+                    && (read_lsn <= *read_at || cache.is_unchanged(&key, *read_at))
                 {
                     return Ok(answer.clone());
                 }
                 drop(state);
                 let answer = load(self.store)?;
-                local.state.lock().lookup_results.insert(key.to_key(), (self.snapshot_lsn, answer.clone()));
+                local.state.lock().lookup_results.insert(key.to_key(), (read_lsn, answer.clone()));
                 return Ok(answer);
             }
         }

@@ -9,6 +9,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use redoubt_access::{Heap, TableId};
 use redoubt_buffer::BlockNo;
+use redoubt_exec::columnar::CachedTable;
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -184,23 +185,6 @@ pub(crate) fn store_row_group(
         cache.set_size_bytes(bytes);
         cache.table_entry(heap).row_groups.insert(first_block, entry);
     }
-}
-
-/// Column cache statistics for one table.
-#[derive(Clone, Copy, Debug)]
-pub struct CachedTable {
-    /// The table's ID.
-    pub table: TableId,
-    /// The number of blocks for which any column is cached.
-    pub cached_blocks: u64,
-    /// The memory used, in bytes.
-    pub memory_bytes: u64,
-    /// The space used in the cache file, in bytes.
-    pub file_bytes: u64,
-    /// The number of blocks that scans served from the cache.
-    pub blocks_hit: u64,
-    /// The number of blocks that scans had to read from heap pages.
-    pub blocks_read: u64,
 }
 
 #[derive(Default)]

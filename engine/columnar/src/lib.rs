@@ -1,8 +1,8 @@
 //! DataFusion as a second executor, for aggregates and joins over many rows.
 //!
 //! This is the only crate that depends on DataFusion and Arrow. The planner's plan still defines what a statement
-//! computes. [`offload_subtrees`] and [`offload_whole_plan`] insert a node above the subtrees that run here, and
-//! [`DataFusionExecutor`] runs them when the row executor reaches that node. See `README.md`.
+//! computes. [`DataFusion`] inserts a node above the subtrees that run here, and runs them when the row executor
+//! reaches that node. Only the binary imports this crate. See `README.md`.
 
 mod accumulate;
 mod accumulate_distinct;
@@ -16,6 +16,7 @@ mod choose;
 mod decimal;
 mod decode;
 mod distributed;
+mod engine;
 mod error;
 mod evaluate;
 mod flow;
@@ -53,13 +54,4 @@ mod views;
 mod window;
 mod work_stealing;
 
-pub use cache::{CachedTable, cached_tables, recently_scanned_tables};
-pub use cache_file::enable_cache_file;
-pub use choose::{
-    EXECUTOR_NAME, INDEX_LOOKUP_COST_FACTOR, RescanCosts, index_savings_if_cached, offload_subtrees,
-    offload_whole_plan, runs_subqueries_once, total_cost, uses_indexes,
-};
-pub use distributed::{DistributionOptions, PeerConnections, ReadReplicaDirectory};
-pub use row_group_reader::{prewarm, refresh_cached_columns};
-pub use run::DataFusionExecutor;
-pub use user_types::with_base_types;
+pub use engine::DataFusion;

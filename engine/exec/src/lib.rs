@@ -9,6 +9,7 @@ mod aggregates;
 mod bitmap;
 mod bloom;
 mod brin_key;
+pub mod columnar;
 mod constraints;
 mod context;
 mod counters;

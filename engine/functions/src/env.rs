@@ -134,6 +134,18 @@ pub enum RegKind {
     Collation,
 }
 
+/// What a statement does with a relation, which determines its lock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RelationUse {
+    /// It reads rows.
+    #[default]
+    Read,
+    /// It locks rows, with a clause such as FOR UPDATE.
+    LockRows,
+    /// It changes rows.
+    Write,
+}
+
 /// The interface through which functions access the session and the catalog.
 ///
 /// Higher-level crates implement it. Their own functions can reach the concrete session through [`Env::as_any`] if they
@@ -275,6 +287,25 @@ pub trait Env {
     /// `42501` if the role lacks the privilege.
     fn check_schema_usage(&self, schema: Oid, path: &[Oid]) -> PgResult<()> {
         let _ = (schema, path);
+        Ok(())
+    }
+
+    /// Locks a relation that analysis has come to. `is_in_view` says that only a view's query names it. Returns whether
+    /// the catalogs have changed meanwhile, so that its name must be looked up again.
+    ///
+    /// # Errors
+    /// Fails if the lock cannot be acquired.
+    fn lock_relation(&self, relation: Oid, usage: RelationUse, is_in_view: bool) -> PgResult<bool> {
+        let _ = (relation, usage, is_in_view);
+        Ok(false)
+    }
+
+    /// Waits for a transaction that may be changing the columns of a relation whose row type analysis is about to read.
+    ///
+    /// # Errors
+    /// Fails if the wait is interrupted.
+    fn wait_for_row_type(&self, relation: Oid) -> PgResult<()> {
+        let _ = relation;
         Ok(())
     }
 

@@ -71,7 +71,9 @@ pub use datetime::relative::detect_relative_times;
 pub use datetime::timestamp;
 pub use datum::{BitString, Datum, EnumValue, Interval, TableValue, TidValue, TimeTz, ToastPointer};
 pub use descriptor::{Attribute, TupleDesc};
-pub use env::{ByteaOutput, CallContext, DateFormat, DateOrder, Env, IntervalStyle, RegKind, Settings};
+pub use env::{
+    ByteaOutput, CallContext, DateFormat, DateOrder, Env, IntervalStyle, RegKind, RelationUse, Settings,
+};
 pub use geometry::{Geometry, Point};
 pub use gin::{GinClass, GinQuery, gin_class};
 pub use gist::{DISTANCE_STRATEGY, GistClass, InsertPenalty, SpaceFillingCurveFn, bounds, gist_class, terms};

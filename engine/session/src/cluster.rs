@@ -17,8 +17,8 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 pub use cpu::cpu_percent;
+pub use redoubt_exec::columnar::ReadReplicaDirectory;
 pub use redoubt_functions::timestamp::now_us;
-pub use redoubt_statement::executor_choice::ReadReplicaDirectory;
 
 /// How often a session that waits for another instance checks for interrupts.
 const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -5,7 +5,8 @@ use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_access::TableId;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_statement::executor_choice::{recently_scanned_tables, refresh_cached_columns};
+use redoubt_exec::columnar::{ColumnarEngine, TableToCache};
+use redoubt_statement::executor_choice::columnar_engine;
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::sync::Arc;
@@ -18,11 +19,12 @@ impl Instance {
     /// Fails if the thread cannot be spawned.
     pub fn start_column_cache_refresh(self: &Arc<Self>) -> std::io::Result<()> {
         self.spawn_naptime_loop("column-cache", |instance| {
-            for table in recently_scanned_tables().into_iter().filter(|_| instance.is_idle()) {
+            let Some(columnar) = columnar_engine() else { return };
+            for table in columnar.recently_scanned_tables().into_iter().filter(|_| instance.is_idle()) {
                 // A session that needs the table's lock or the database may cancel the refresh, which is not a failure.
                 let is_failure =
                     |error: &PgError| ![code::ADMIN_SHUTDOWN, code::QUERY_CANCELED].contains(&error.code());
-                if let Some(error) = refresh_table(instance, table).err().filter(is_failure) {
+                if let Some(error) = refresh_table(instance, columnar, table).err().filter(is_failure) {
                     tracing::warn!(error = error.message(), "could not refresh the column cache");
                 }
             }
@@ -36,7 +38,11 @@ impl Instance {
     }
 }
 
-fn refresh_table(instance: &Arc<Instance>, TableId { database, relation }: TableId) -> PgResult<()> {
+fn refresh_table(
+    instance: &Arc<Instance>,
+    columnar: &dyn ColumnarEngine,
+    TableId { database, relation }: TableId,
+) -> PgResult<()> {
     let Some(mut session) = Session::start_worker_session(instance, AUTOVACUUM_USER, database)? else {
         return Ok(());
     };
@@ -57,13 +63,11 @@ fn refresh_table(instance: &Arc<Instance>, TableId { database, relation }: Table
             return Ok(());
         };
         let heap = redoubt_exec::SessionInterface::open(&scope, relation)?.heap;
-        refresh_cached_columns(
-            &heap,
-            (&table.desc, &scope.env()),
-            &scope.snapshot,
-            tx.column_cache_bytes(),
-            || instance.is_idle(),
-        )
+        let env = scope.env();
+        let cache_bytes = tx.column_cache_bytes();
+        let table =
+            TableToCache { heap, desc: &table.desc, env: &env, snapshot: &scope.snapshot, cache_bytes };
+        columnar.refresh_cached_columns(table, &|| instance.is_idle())
     })?;
     session.commit().map(drop)
 }

@@ -24,10 +24,10 @@ use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
 use redoubt_statement::block::BlockState;
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::in_use::StatementCallerKind;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::RunningStatement;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::settings::Parameter;
 use redoubt_statement::table_definitions::TableDefinitions;
 use redoubt_txn::Snapshot;
 use row_store::CursorRowStore;
@@ -109,12 +109,8 @@ impl Session {
         declare: &DeclareCursor,
         params: &redoubt_analyze::Params,
     ) -> PgResult<PlannedStatement> {
-        let fraction = self.settings.real(Parameter::CursorTupleFraction);
-        let mut planned = self.tx().plan_for_row_fraction(
-            &DmlStatement::Select(declare.query.clone()),
-            params,
-            fraction,
-        )?;
+        let select = DmlStatement::Select(declare.query.clone());
+        let mut planned = self.tx().plan_with(&select, params, &PlanOptions::for_cursor())?;
         if declare.scroll == Some(true)
             && let Some(plan) = Arc::get_mut(&mut planned.plan)
             && !supports_backward_scan(plan, plan.root)

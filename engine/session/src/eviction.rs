@@ -10,6 +10,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory::Interner;
 use redoubt_sql::tree::{DmlStatement, Statement, StatementKind, UtilityStatement};
 use redoubt_statement::client::OutputColumn;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::scope::StatementScope;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -79,7 +80,12 @@ impl PreparedStatement {
         let (Some(evicted), Some(analysis)) = (evicted, analysis) else { return Ok(()) };
         let params = Params::with_fixed_types(self.param_types.to_vec());
         scope.tx.record_statement_text(&self.text, self.text_range.as_ref().map_or(0, |range| range.start));
-        let cached = evicted.rebuild(scope, || analysis.plan(scope, self.syntax_tree()?, &params, &[]))?;
+        let cached = evicted.rebuild(scope, || {
+            let analyzed = analysis.analyzed_query(scope, self.syntax_tree()?, &params)?;
+            scope
+                .rewrite_and_plan(analyzed, &PlanOptions::default())
+                .inspect(|planned| analysis.record_plan(planned))
+        })?;
         *self.cached_plan.lock() =
             cached.filter(|cached| self.matches_described_columns(&cached.planned.columns)).map(Box::new);
         Ok(())

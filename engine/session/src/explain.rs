@@ -149,10 +149,8 @@ impl Session {
                 .as_dml()
                 .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?,
         };
-        // Planning this version acquires the locks and checks the privileges.
-        let planned = self.tx().plan(&dml, &params)?;
         if generic || bound.values.is_empty() {
-            return Ok((planned, Vec::new()));
+            return Ok((self.tx().plan(&dml, &params)?, Vec::new()));
         }
         Ok((self.plan_with_values(&dml, bound)?, bound.values.to_vec()))
     }

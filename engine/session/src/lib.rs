@@ -73,6 +73,7 @@ pub use redoubt_buffer::{WaitEvent, run_blocking, set_blocking_hook};
 pub use redoubt_commands::scram;
 pub use redoubt_exec::{ExecContext, Execution, RawTextColumns};
 pub use redoubt_statement::client::{Client, CopyReadResult, Format, OutputColumn};
+pub use redoubt_statement::executor_choice::register_columnar_engine;
 pub use redoubt_statement::session_info::EncryptionInfo;
 pub use redoubt_statement::settings;
 pub use session::{Session, SessionStart};

@@ -5,7 +5,7 @@ use crate::functions::{SrfTable, make_row, make_tuple_desc, project_declared_col
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
 use redoubt_analyze::{
-    ParseExprKind, analyze_default, analyze_expression, analyze_statement, resolve_type_name, visit,
+    ParseExprKind, analyze_default, analyze_expression, analyze_statement, resolve_type_name,
     without_position,
 };
 use redoubt_error::{PgError, PgResult, code};
@@ -13,8 +13,8 @@ use redoubt_functions::{ArrayValue, Attribute, CallContext, Datum, Env, Oid, Row
 use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, TypeName};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::executor_choice::StatementOrigin;
 use redoubt_statement::in_use::StatementCallerKind;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::plan_cache::{CachedPlan, INITIAL_CUSTOM_PLAN_COUNT, ignore_parameter_value_errors};
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::scope::{StatementScope, analyze_context};
@@ -153,20 +153,18 @@ impl Session {
         Ok((prepared, planned, params))
     }
 
-    /// Makes a custom plan for specific parameter values, as shown by EXPLAIN.
+    /// Makes a custom plan for specific parameter values, and locks its tables.
     pub(crate) fn plan_with_values(
         &self,
         dml: &ast::DmlStatement,
         bound: BoundParams<'_>,
     ) -> PgResult<PlannedStatement> {
-        let scope = StatementScope::current(self.tx())?;
-        let env = scope.env();
-        let mut context = analyze_context(&scope, &env);
-        context.params = bound.to_analyzer_params().with_values(bound.values);
-        let (mut query, params) = analyze_statement(dml, context)?;
-        visit::params_to_constants(&mut query, bound.values);
-        let again = query.clone();
-        self.tx().plan_query(&scope, query, &params, 0.0, || Ok(again.clone()))
+        let params = bound.to_analyzer_params().with_values(bound.values);
+        self.tx().plan_with(
+            dml,
+            &params,
+            &PlanOptions { param_values: bound.values, ..PlanOptions::default() },
+        )
     }
 
     fn evaluate_execute_params(
@@ -238,16 +236,21 @@ impl Session {
             &prepared.text,
             prepared.text_range.as_ref().map_or(0, |range| range.start),
         );
-        self.tx().plan_and_lock(
-            || StatementScope::current(self.tx()),
-            |scope| match &prepared.analysis {
-                Some(analysis) => analysis.plan(scope, dml, params, values),
-                None if values.is_empty() => {
-                    self.tx().plan_in_scope(scope, dml, params, StatementOrigin::Client)
-                }
-                None => self.plan_with_values(dml, BoundParams::from_numbered(&prepared.param_types, values)),
-            },
+        let tx = self.tx();
+        let analysis = match &prepared.analysis {
+            Some(analysis) => analysis,
+            None if values.is_empty() => return tx.plan(dml, params),
+            None => {
+                return self.plan_with_values(dml, BoundParams::from_numbered(&prepared.param_types, values));
+            }
+        };
+        let options = PlanOptions { param_values: values, ..PlanOptions::default() };
+        tx.run_pipeline(
+            || StatementScope::current(tx),
+            &options,
+            |scope| analysis.analyzed_query(scope, dml, params),
         )
+        .inspect(|planned| analysis.record_plan(planned))
     }
 
     /// Returns the plan for running a prepared statement with these values: its generic plan or a custom plan.
@@ -259,16 +262,15 @@ impl Session {
     ) -> PgResult<PlannedStatement> {
         if prepared.has_evicted_plan.load(Ordering::Relaxed) {
             prepared.rebuild_plan(scope)?;
+            // Inlining or a policy may have waited for a lock.
+            *scope = StatementScope::current(self.tx())?;
         }
         self.generic_or_custom_plan(scope, prepared, values).or_else(|error| match &prepared.plannable_tree {
             // The predicate of ON CONFLICT has parameters, so even the analysis depends on their values.
             Some(_) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
                 let (dml, bound) =
                     (prepared.syntax_tree()?, BoundParams::from_numbered(&prepared.param_types, values));
-                let planned = self.tx().plan_and_lock(
-                    || StatementScope::current(self.tx()),
-                    |_| self.plan_with_values(dml, bound),
-                )?;
+                let planned = self.plan_with_values(dml, bound)?;
                 prepared.check_columns(&planned).map(|()| planned)
             }
             _ => Err(error),

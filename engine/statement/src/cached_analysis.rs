@@ -7,19 +7,18 @@
 //! schemas. A tree is not evicted if rebuilding could give a different result, because its analysis read the current
 //! time or another setting, or checked a domain constraint.
 
-use crate::env::StatementEnv;
+use crate::env::{RelationLocking, StatementEnv};
+use crate::pipeline::AnalyzedQuery;
 use crate::run::PlannedStatement;
-use crate::scope::{StatementScope, analyze_context};
+use crate::scope::StatementScope;
 use crate::settings::{Parameter, zone_by_name};
 use parking_lot::Mutex;
+use redoubt_analyze::Params;
 use redoubt_analyze::query::Query;
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_catalog::CatalogDependencies;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::locale::{Locale, Locales};
-use redoubt_functions::{
-    DateOrder, Datum, IntervalStyle, Oid, Settings as FormatSettings, detect_relative_times,
-};
+use redoubt_functions::{DateOrder, IntervalStyle, Oid, Settings as FormatSettings};
 use redoubt_sql::tree::DmlStatement;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,7 +44,7 @@ struct AnalyzedStatement {
     is_role_specific: AtomicBool,
     /// The query tree. Empty after an eviction.
     query: OnceLock<Box<Query>>,
-    param_types: Vec<Oid>,
+    param_types: Arc<[Oid]>,
     /// The parameters that the statement was analyzed with, or `None` if the analysis cannot be repeated.
     params: Option<Params>,
     format_settings: Arc<FormatSettings>,
@@ -86,30 +85,26 @@ impl ConstantEvaluationSettings {
 }
 
 impl CachedAnalysis {
-    /// Plans the statement, using the parameter values if they are given. Takes no locks.
-    pub fn plan(
+    /// Returns a copy of the statement's query tree. The statement is analyzed again if the tree is outdated.
+    pub fn analyzed_query(
         &self,
         scope: &StatementScope<'_>,
         statement: &DmlStatement,
         params: &Params,
-        values: &[Datum],
-    ) -> PgResult<PlannedStatement> {
+    ) -> PgResult<AnalyzedQuery> {
         let analyzed = self.analyze(scope, statement, params)?;
-        let kept = analyzed.query(scope, statement)?;
-        let query = || {
-            let mut query = kept.clone();
-            visit::params_to_constants(&mut query, values);
-            query
-        };
-        let planned = scope.tx.plan_query(
-            scope,
-            query(),
-            &Params::with_fixed_types(analyzed.param_types.clone()),
-            0.0,
-            || Ok(query()),
-        )?;
-        analyzed.is_role_specific.store(planned.valid_only_for_user.is_some(), Ordering::Relaxed);
-        Ok(planned)
+        Ok(AnalyzedQuery {
+            query: analyzed.query(scope, statement)?.clone(),
+            param_types: analyzed.param_types.clone(),
+            has_relative_times: analyzed.constants_evaluated_at_us.is_some(),
+        })
+    }
+
+    /// Notes a plan that was made from the tree. It shows whether the tree is valid for other roles.
+    pub fn record_plan(&self, planned: &PlannedStatement) {
+        if let Some(analyzed) = &*self.last_analysis.lock() {
+            analyzed.is_role_specific.store(planned.valid_only_for_user.is_some(), Ordering::Relaxed);
+        }
     }
 
     /// Whether the cached analysis is still valid, so that the next plan would use it.
@@ -209,13 +204,10 @@ impl CachedAnalysis {
         if let Some(kept) = self.last_analysis.lock().as_ref().filter(|kept| kept.is_valid(scope)) {
             return Ok(kept.clone());
         }
-        if let Some(formats) =
-            self.pre_move_format_settings.as_ref().filter(|_| self.last_analysis.lock().is_none())
-        {
-            let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
-            return self.analyze_in_env(scope, &env, formats.clone(), statement, params);
-        }
-        self.analyze_in_env(scope, &scope.env(), scope.tx.settings.formats(), statement, params)
+        let formats = self.pre_move_format_settings.clone().filter(|_| self.last_analysis.lock().is_none());
+        let used_formats = formats.clone().unwrap_or_else(|| scope.tx.settings.formats());
+        let env = StatementEnv { formats, ..scope.locking_env(RelationLocking::All) };
+        self.analyze_in_env(scope, &env, used_formats, statement, params)
     }
 
     /// Analyzes the statement in `env` and caches the result. `formats` must be the format settings of `env`.
@@ -228,11 +220,10 @@ impl CachedAnalysis {
         params: &Params,
     ) -> PgResult<Arc<AnalyzedStatement>> {
         let recording = scope.catalog().start_recording();
-        let context = AnalyzeContext { params: params.clone(), ..analyze_context(scope, env) };
-        let analyze = || detect_relative_times(|| analyze_statement(statement, context));
-        let ((result, is_dated), has_read_session) = scope.tx.state.modes.session_reads.watch(analyze);
+        let analyze = || env.analyze(statement, params.clone(), &scope.search_path);
+        let (result, has_read_session) = scope.tx.state.modes.session_reads.watch(analyze);
+        let AnalyzedQuery { query, param_types, has_relative_times: is_dated } = result?;
         let is_repeatable = !is_dated && !has_read_session;
-        let (query, found) = result?;
         let analyzed = AnalyzedStatement {
             catalog_dependencies: recording.finish(),
             search_path: scope.search_path.clone(),
@@ -240,7 +231,7 @@ impl CachedAnalysis {
             role: scope.session_info().user_oid(),
             is_role_specific: AtomicBool::new(true),
             query: Box::new(query).into(),
-            param_types: found.types().to_vec(),
+            param_types,
             params: is_repeatable.then(|| params.clone()),
             format_settings,
             constants_evaluated_at_us: is_dated.then(|| scope.tx.session_info.transaction_timestamp_us.get()),
@@ -267,12 +258,14 @@ impl AnalyzedStatement {
             return Ok(query);
         }
         let params = self.params.clone().expect("only what can be repeated is evicted");
-        let env = StatementEnv { formats: Some(self.format_settings.clone()), ..scope.env() };
+        let env = StatementEnv {
+            formats: Some(self.format_settings.clone()),
+            catalog: scope.catalog(),
+            ..scope.env()
+        };
         // USAGE is checked only for lookups that use the scope's own search path object. This is a copy, so the check
         // is skipped.
-        let context =
-            AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &self.search_path, params };
-        let (query, _) = scope.tx.without_notices(|| analyze_statement(statement, context))?;
+        let query = scope.tx.without_notices(|| env.analyze(statement, params, &self.search_path))?.query;
         Ok(self.query.get_or_init(|| Box::new(query)))
     }
 }

@@ -15,10 +15,11 @@ use redoubt_functions::extension::StatementCache;
 use redoubt_functions::random::Prng;
 use redoubt_functions::text_search::{TsDictionary, TsMapping};
 use redoubt_functions::{
-    CallContext, Datum, EnumValue, Env, Oid, RangeType, RegKind, Rows, Settings as FormatSettings, TupleDesc,
-    TypeRef,
+    CallContext, Datum, EnumValue, Env, Oid, RangeType, RegKind, RelationUse, Rows,
+    Settings as FormatSettings, TupleDesc, TypeRef,
 };
 use redoubt_plan::{CatalogReader, PlanCatalog};
+use redoubt_txn::LockMode;
 use std::any::Any;
 use std::sync::Arc;
 
@@ -36,6 +37,19 @@ pub struct StatementEnv<'a> {
     pub search_path: &'a [Oid],
     /// Format settings that override the session's, such as the fixed ones used for text stored in the catalogs.
     pub formats: Option<Arc<FormatSettings>>,
+    /// The relations that analysis locks in this environment.
+    pub locking: RelationLocking,
+}
+
+/// Which relations analysis locks as it comes to them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RelationLocking {
+    /// None: a stored definition is being read, or the caller takes the locks.
+    None,
+    /// Those that the text names, as a new definition needs.
+    Named,
+    /// Also those in views, as a statement needs that will be planned.
+    All,
 }
 
 impl StatementEnv<'_> {
@@ -213,6 +227,30 @@ impl Env for StatementEnv<'_> {
 
     fn check_schema_usage(&self, schema: Oid, path: &[Oid]) -> PgResult<()> {
         if std::ptr::eq(path, self.search_path) { self.scope.check_schema_usage(schema) } else { Ok(()) }
+    }
+
+    fn lock_relation(&self, relation: Oid, usage: RelationUse, is_in_view: bool) -> PgResult<bool> {
+        if self.locking == RelationLocking::None || self.locking == RelationLocking::Named && is_in_view {
+            return Ok(false);
+        }
+        let mode = match usage {
+            RelationUse::Read => LockMode::AccessShare,
+            RelationUse::LockRows => LockMode::RowShare,
+            RelationUse::Write => LockMode::RowExclusive,
+        };
+        let lsn_before = self.scope.catalog_lsn();
+        if !self.tx.lock_relation(self.scope, relation, mode)? {
+            return Ok(false);
+        }
+        self.scope.has_new_lock.set(true);
+        Ok(self.scope.catalog_lsn() != lsn_before)
+    }
+
+    fn wait_for_row_type(&self, relation: Oid) -> PgResult<()> {
+        match self.locking {
+            RelationLocking::None => Ok(()),
+            _ => self.tx.wait_for_row_type_changes(&[relation]).map(drop),
+        }
     }
 
     fn real_parameter(&self, name: &str) -> PgResult<f64> {

@@ -5,6 +5,7 @@ mod table;
 
 pub(crate) use table::ClientQueryText;
 
+use crate::pipeline::{PlanOptions, StatementOrigin};
 use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
 use crate::settings::{Context, Flag, Parameter, SavedSetting};
@@ -18,17 +19,6 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 const EXTENSION_NAME: &str = "pg_hint_plan";
-
-/// The source of the text by which a statement is looked up in the hint table.
-#[derive(Clone, Copy)]
-pub(crate) enum StatementTextSource<'t> {
-    /// The client's text, from the last call of [`Transaction::record_statement_text`].
-    Client,
-    /// The text of a statement in a routine.
-    Routine(&'t str),
-    /// The statement has no text of its own.
-    Unknown,
-}
 
 /// The hints that are in effect while a statement is being planned.
 struct AppliedHints {
@@ -51,11 +41,12 @@ impl Transaction<'_> {
         self,
         scope: &StatementScope<'_>,
         comment: Option<Arc<HintComment>>,
-        text: StatementTextSource<'_>,
+        options: &PlanOptions<'_>,
         plan: impl FnOnce(Option<&Arc<Hints>>) -> PgResult<PlannedStatement>,
     ) -> PgResult<PlannedStatement> {
-        let may_have_hints = comment.is_some() || self.uses_hint_table();
-        let applied = if may_have_hints { self.apply_hints(scope, comment.as_deref(), text)? } else { None };
+        let may_have_hints = (comment.is_some() || self.uses_hint_table()) && !options.is_from_server();
+        let applied =
+            if may_have_hints { self.apply_hints(scope, comment.as_deref(), options.origin)? } else { None };
         let planned = plan(applied.as_ref().map(|applied| &applied.hints));
         match applied {
             Some(applied) => self.finish_hints(applied, planned),
@@ -68,7 +59,7 @@ impl Transaction<'_> {
         self,
         scope: &StatementScope<'_>,
         comment: Option<&HintComment>,
-        text: StatementTextSource<'_>,
+        origin: StatementOrigin<'_>,
     ) -> PgResult<Option<AppliedHints>> {
         if !self.settings.bool(Parameter::HintPlanEnableHint) {
             return Ok(None);
@@ -80,7 +71,7 @@ impl Transaction<'_> {
             return Ok(None);
         }
         let stored = match table {
-            Some(table) if self.uses_hint_table() => self.stored_hints(&table, text)?,
+            Some(table) if self.uses_hint_table() => self.stored_hints(&table, origin)?,
             _ => None,
         };
         let anywhere =

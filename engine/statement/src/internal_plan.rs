@@ -1,6 +1,6 @@
 //! Plans for statements that the executor generates internally, such as foreign key actions on referencing rows.
 
-use crate::executor_choice::StatementOrigin;
+use crate::pipeline::{PlanOptions, StatementOrigin};
 use crate::plan_cache::CachedPlan;
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
@@ -40,12 +40,16 @@ impl Transaction<'_> {
             _ => None,
         };
         let dml = dml.ok_or_else(|| PgError::internal("an internal statement cannot be planned"))?;
+        let options = PlanOptions { origin: StatementOrigin::Server, ..PlanOptions::default() };
+        let new_scope = || {
+            let mut scope = StatementScope::current(self)?;
+            scope.is_for_constraint_query = true;
+            Ok(scope)
+        };
         let (planned, cached) = self.plan_for_cache(|| {
-            self.plan_client_or_internal_statement(
-                &dml,
-                &Params::with_fixed_types(types.to_vec()),
-                StatementOrigin::ServerGenerated,
-            )
+            self.run_pipeline(new_scope, &options, |scope| {
+                scope.analyze(&dml, Params::with_fixed_types(types.to_vec()), &options)
+            })
         })?;
         if let Some(cached) = cached {
             let mut plans = self.state.caches.internal_plans.borrow_mut();

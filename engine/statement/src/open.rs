@@ -10,7 +10,7 @@ use redoubt_access::{Heap, TableId, ToastOptions};
 use redoubt_buffer::{Fork, RelNode};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::{CatalogState, RelKind, Relation};
-use redoubt_error::{ErrorClass, PgError, PgResult};
+use redoubt_error::{PgError, PgResult};
 use redoubt_exec::OpenTable;
 use redoubt_functions::Oid;
 use redoubt_plan::Plan;
@@ -18,11 +18,6 @@ use redoubt_plan::range::RangeKind;
 use redoubt_txn::{LockMode, LockTag};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
-
-/// The SQLSTATE classes of errors that can depend on table definitions: unsupported features, data exceptions, and
-/// syntax or access rule violations.
-const DEFINITION_DEPENDENT_ERRORS: [ErrorClass; 3] =
-    [ErrorClass::FeatureNotSupported, ErrorClass::DataException, ErrorClass::SyntaxOrAccessRule];
 
 /// A relation's definition, read after the transaction locked it. Access to the relation's rows requires one of these.
 pub struct LockedRelation(Arc<Relation>);
@@ -64,7 +59,7 @@ impl StatementScope<'_> {
     /// Fails if the lock cannot be acquired or the catalogs cannot be read.
     pub fn try_open_relation(&self, oid: Oid, mode: LockMode) -> PgResult<Option<LockedRelation>> {
         let (seen, relation) = (self.catalog_lsn(), self.catalog().relation_by_oid(oid)?);
-        crate::run::RelationLock::for_relation(self, oid, relation.as_deref(), mode)
+        crate::plan_locks::RelationLock::for_relation(self, oid, relation.as_deref(), mode)
             .acquire(self.tx.txn())?;
         let is_unchanged = seen == self.catalog_lsn() && self.catalog().state().is_some();
         if is_unchanged { Ok(relation.map(LockedRelation)) } else { self.read_locked_relation(oid) }
@@ -124,24 +119,6 @@ impl StatementScope<'_> {
                 return Ok(listed);
             }
         }
-    }
-
-    /// Analyzes a statement whose relations are not locked yet. If analysis fails, this waits for the relations' locks,
-    /// because a transaction that holds them may be about to commit DDL that makes the statement valid. Returns `None`
-    /// if the caller should retry in a new [`StatementScope`].
-    ///
-    /// # Errors
-    /// Fails if `analyze` fails or a lock cannot be acquired.
-    pub fn analyze_before_locking<T>(&self, analyze: impl FnOnce() -> PgResult<T>) -> PgResult<Option<T>> {
-        let seen = self.catalog_lsn();
-        let (error, named) = match self.tx.catalog.collect_named_relations(analyze) {
-            (Err(error), named) if DEFINITION_DEPENDENT_ERRORS.contains(&error.class()) => (error, named),
-            (result, _) => return result.map(Some),
-        };
-        for oid in &named {
-            self.tx.lock_relation(self, *oid, LockMode::AccessShare)?;
-        }
-        if seen == self.catalog_lsn() { Err(error) } else { Ok(None) }
     }
 
     /// Opens the heap of a table or sequence.

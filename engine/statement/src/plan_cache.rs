@@ -11,7 +11,8 @@ pub(crate) use executions::ExecutionCache;
 pub use plan_choice::INITIAL_CUSTOM_PLAN_COUNT;
 pub(crate) use plan_choice::MAX_GENERIC_PLAN_PARTITIONS;
 
-use crate::run::{PlannedStatement, RelationLock};
+use crate::plan_locks::RelationLock;
+use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::text_cache::TextPlanCache;

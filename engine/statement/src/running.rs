@@ -308,7 +308,7 @@ impl RunningStatement {
     ) -> PgResult<T> {
         let datafusion = if self.uses_datafusion { scope.tx.datafusion_for_plan(self.plan()) } else { None };
         let (env, mut storage) = (scope.env(), scope.storage_context());
-        storage.offload_executor = datafusion.as_ref().map(|datafusion| datafusion as _);
+        storage.offload_executor = datafusion.as_deref();
         if let Some(snapshot) = &self.snapshot {
             storage.snapshot = snapshot.clone();
         }

@@ -2,7 +2,7 @@
 
 mod relations;
 
-use crate::env::StatementEnv;
+use crate::env::{RelationLocking, StatementEnv};
 use crate::session_info::{SessionAndCurrentUser, SessionInfo};
 use crate::transaction::Transaction;
 use redoubt_analyze::{AnalyzeContext, Params};
@@ -13,7 +13,7 @@ use redoubt_exec::{ExecContext, StorageContext};
 use redoubt_functions::{Env, Oid};
 use redoubt_page::Lsn;
 use redoubt_txn::{Isolation, Snapshot};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// `pg_namespace.oid` of `pg_catalog`.
@@ -50,9 +50,8 @@ pub struct StatementScope<'a> {
     /// Whether this scope is for planning a query that enforces a constraint. At every isolation level, such a query
     /// excludes partitions whose detach is pending.
     pub(crate) is_for_constraint_query: bool,
-    /// Whether the scope's queries look for rows that violate constraints, in which case the planner must not assume
-    /// that the constraints hold.
-    pub is_validating_constraints: bool,
+    /// Whether analysis has taken a lock that the transaction did not have.
+    pub(crate) has_new_lock: Cell<bool>,
 }
 
 /// The default creation schema: the first usable one in `search_path`.
@@ -163,7 +162,7 @@ impl<'a> StatementScope<'a> {
             creation_schema,
             temporary_schema,
             is_for_constraint_query: false,
-            is_validating_constraints: false,
+            has_new_lock: Cell::new(false),
         }
     }
 
@@ -241,7 +240,14 @@ impl<'a> StatementScope<'a> {
             catalog: self.initial_catalog(),
             search_path: &self.search_path,
             formats: None,
+            locking: RelationLocking::None,
         }
+    }
+
+    /// Returns an environment in which analysis locks relations. Its catalogs advance with those locks.
+    #[inline]
+    pub fn locking_env(&self, locking: RelationLocking) -> StatementEnv<'_> {
+        StatementEnv { catalog: self.catalog(), locking, ..self.env() }
     }
 
     /// Calls `run` with a row executor context for this scope.

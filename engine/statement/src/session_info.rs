@@ -129,7 +129,7 @@ pub struct SharedState {
     /// The metrics of statements and transactions.
     pub metrics: StatementMetrics,
     /// The cluster's other instances, among which queries can be divided.
-    pub peer_connections: std::sync::OnceLock<Arc<redoubt_columnar::PeerConnections>>,
+    pub peer_connections: std::sync::OnceLock<Arc<dyn redoubt_exec::columnar::ColumnarPeers>>,
     /// The assignment of temporary schema numbers to sessions.
     pub(crate) temp_schema_numbers: TempSchemaNumberAllocator,
 }

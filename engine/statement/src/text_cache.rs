@@ -5,15 +5,15 @@
 //! (`redoubt_sql::parameterize_literals`). The shape and the remaining literals form the key of a plan, which is used
 //! if it suits all values. If any step fails, the statement is planned as written.
 
-use crate::executor_choice::StatementOrigin;
+use crate::pipeline::PlanOptions;
 use crate::plan_cache::{CachedPlan, MAX_GENERIC_PLAN_PARTITIONS, PlanConditions};
 use crate::run::PlannedStatement;
-use crate::scope::{StatementScope, analyze_context};
+use crate::scope::StatementScope;
 use crate::text_map::BoundedTextMap;
 use crate::transaction::Transaction;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
+use redoubt_analyze::{Params, visit};
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_exec::RowEvaluator;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
@@ -189,28 +189,28 @@ fn plan_parameterized(
     if scope.tx.uses_hint_table() {
         return Ok(None);
     }
-    let (tx, env, recording) = (scope.tx, scope.env(), scope.catalog().start_recording());
+    let tx = scope.tx;
+    let recording = scope.catalog().start_recording();
     let params = Params::with_inferred_types(
         literal_params.iter().map(|lifted| declared_type(literals[lifted.literal_index].kind)).collect(),
     );
-    let analyzed =
-        |params| analyze_statement(statement, AnalyzeContext { params, ..analyze_context(scope, &env) });
+    let options = PlanOptions::default();
+    let analyze = |params| scope.analyze(statement, params, &options);
     if !tx.state.caches.planning.borrow().planner_cache.partitions.is_empty() {
         // A trial planning pass that stops early, to avoid opening thousands of partitions for a plan that would not be
         // cached.
-        let (query, mut settings) = (analyzed(params.clone())?.0, tx.planner_settings());
+        let query = analyze(params.clone())?.query;
+        let mut settings = tx.planner_settings();
         settings.max_prunable_partitions = MAX_GENERIC_PLAN_PARTITIONS;
         tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
     }
-    let planned = tx
-        .plan_tracking_clock_reads(|| tx.plan_in_scope(scope, statement, &params, StatementOrigin::Client))?;
-    tx.check_non_system_views_allowed(scope, &planned.plan)?;
+    let planned = scope.rewrite_and_plan(analyze(params)?, &options)?;
     if planned.requires_custom_plan() || planned.constants_evaluated_at_us.is_some() {
         return Ok(None);
     }
     let mut literal_expressions = None;
     if !literal_params.is_empty() {
-        let (query, _) = analyzed(Params::with_fixed_types(planned.param_types.to_vec()))?;
+        let query = analyze(Params::with_fixed_types(planned.param_types.to_vec()))?.query;
         // `'7'` is seven days as an `interval day`, but seven seconds as a parameter that is cast to one.
         if planned.param_types.contains(&types::INTERVAL)
             && visit::any_node_in_query(

@@ -78,9 +78,11 @@ impl Analyzer<'_> {
         {
             return self.add_transition_table(&function);
         }
-        let relation = self.open_relation(&name.name)?;
+        let item_name = alias.map_or(name.name.last_part(), |alias| &alias.name);
+        let usage = self.current_level().use_of_item(item_name.as_str());
+        let relation = self.open_relation(&name.name, Some(usage))?;
         if relation.kind == RelKind::View {
-            return self.expand_view_in_from(&relation, alias);
+            return self.expand_view_in_from(&relation, alias, usage);
         }
         let item = self.add_relation(&relation, alias, Perms::SELECT)?;
         self.current_level().rtable[item.rt_index].only = !name.inherit;
@@ -93,6 +95,7 @@ impl Analyzer<'_> {
         query: &ast::Query,
         alias: Option<&ast::Alias>,
     ) -> PgResult<NamespaceItem> {
+        self.next_level_use = self.current_level().use_of_item(alias.map_or("", |alias| alias.name.as_str()));
         let query = self.with_lateral_visibility(lateral, ParseExprKind::FromSubselect, |a| {
             a.analyze_subquery(query, true)
         })?;

@@ -141,7 +141,7 @@ impl Analyzer<'_> {
                     "a column definition list is redundant for a function returning a named composite type",
                 );
             }
-            let desc = self.catalog.composite_desc(ty.type_oid)?;
+            let desc = self.row_type_desc(ty.type_oid)?;
             let names =
                 desc.attrs.iter().map(|a| if a.dropped { "".into() } else { a.name.clone() }).collect();
             let columns = desc

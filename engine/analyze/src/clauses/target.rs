@@ -144,7 +144,7 @@ impl Analyzer<'_> {
             let message = format!("type {} is not composite", self.type_name(ty.type_oid)?);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
         }
-        let desc = self.catalog.composite_desc(ty.type_oid)?;
+        let desc = self.row_type_desc(ty.type_oid)?;
         let mut fields = Vec::with_capacity(desc.len());
         for attribute in desc.attrs.iter().filter(|attribute| !attribute.dropped) {
             let field = self.select_field(value.clone(), &attribute.name)?;

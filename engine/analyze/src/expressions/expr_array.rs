@@ -415,7 +415,7 @@ impl Analyzer<'_> {
         if !self.is_composite(ty.type_oid)? {
             return Ok(None);
         }
-        let desc = self.catalog.composite_desc(ty.type_oid)?;
+        let desc = self.row_type_desc(ty.type_oid)?;
         let found = desc.attrs.iter().position(|attribute| !attribute.dropped && &*attribute.name == name);
         Ok(found.map(|index| {
             let attribute = &desc.attrs[index];

@@ -6,15 +6,23 @@ use crate::names::scope::NamespaceItem;
 use crate::query::{ColumnType, Perms, Query, RangeTblEntry, RteKind};
 use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Oid, types};
+use redoubt_functions::{Oid, RelationUse, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// Looks up a relation by name. Fails unless it exists and is of a kind that has rows.
-    pub(crate) fn open_relation(&self, name: &ast::ObjectName) -> PgResult<Arc<Relation>> {
+    /// Looks up a relation by name. Fails unless it exists and is of a kind that has rows. It is locked if it has a
+    /// `usage`.
+    pub(crate) fn open_relation(
+        &self,
+        name: &ast::ObjectName,
+        usage: Option<RelationUse>,
+    ) -> PgResult<Arc<Relation>> {
         let position = Some(name.pos());
-        let relation = self.find_relation(name)?;
+        let relation = match usage {
+            Some(usage) => self.find_and_lock_relation(name, usage)?,
+            None => self.find_relation(name)?,
+        };
         let Some(relation) = relation else {
             let message = format!("relation \"{}\" does not exist", relation_display_name(name));
             let error = PgError::new(code::UNDEFINED_TABLE, message).at(position);
@@ -60,7 +68,7 @@ impl Analyzer<'_> {
         Ok(None)
     }
 
-    /// Looks up a relation by name, or returns `None` (`RangeVarGetRelid`).
+    /// Looks up a relation by name, without a lock.
     pub(crate) fn find_relation(&self, name: &ast::ObjectName) -> PgResult<Option<Arc<Relation>>> {
         let last = &name.last_part().name;
         let parts = name.parts.iter().map(ast::Ident::as_str);

@@ -16,6 +16,7 @@ use crate::statements::partial_assignment::AssignmentPath;
 use crate::visit;
 use redoubt_catalog::{RelKind, Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::RelationUse;
 use std::sync::Arc;
 
 /// A view's columns and condition, expressed over its base relation.
@@ -97,7 +98,7 @@ impl Analyzer<'_> {
     ) -> PgResult<ViewMapping> {
         let action =
             actions.iter().copied().find(|action| !has_instead_trigger(view, *action)).unwrap_or(command);
-        let mut query = *self.load_view_query(view)?;
+        let mut query = *self.load_view_query(view, RelationUse::Write)?;
         if let Some(reason) = not_updatable_reason(&query) {
             return Err(not_updatable_error(view, command, action).detail(reason));
         }
@@ -198,7 +199,7 @@ impl Analyzer<'_> {
         rt: usize,
         view: &Relation,
     ) -> PgResult<()> {
-        let mut query = *self.load_view_query(view)?;
+        let mut query = *self.load_view_query(view, RelationUse::Read)?;
         set_check_as_owner(view, &mut query);
         entry.security_barrier = is_security_barrier(view);
         for mut condition in entry.security_quals.drain(..) {

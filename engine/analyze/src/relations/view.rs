@@ -9,7 +9,7 @@ use crate::relations::updatable_view::is_security_invoker;
 use crate::visit;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, RelationUse};
 use redoubt_sql::tree as ast;
 
 /// `pg_namespace.oid` of `pg_catalog`.
@@ -23,8 +23,12 @@ impl Analyzer<'_> {
         &mut self,
         view: &Relation,
         alias: Option<&ast::Alias>,
+        usage: RelationUse,
     ) -> PgResult<NamespaceItem> {
-        let query = self.load_view_query(view)?;
+        // A view's triggers or rules may keep a change from reaching its table.
+        let is_intercepted =
+            usage == RelationUse::Write && (!view.triggers.is_empty() || view.rules.len() > 1);
+        let query = self.load_view_query(view, if is_intercepted { RelationUse::Read } else { usage })?;
         self.add_view(view, query, alias)
     }
 
@@ -53,12 +57,12 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// Loads a view's query. Built-in views are stored as SQL text, and the names in that text are looked up in
-    /// `pg_catalog` and then in the view's own schema.
+    /// Loads a view's query, and locks the items of its FROM clause for `usage`. Built-in views are stored as SQL text,
+    /// and the names in that text are looked up in `pg_catalog` and then in the view's own schema.
     ///
     /// # Errors
     /// `42P17` for a view that references itself, which CREATE OR REPLACE VIEW can produce.
-    pub(crate) fn load_view_query(&mut self, view: &Relation) -> PgResult<Box<Query>> {
+    pub(crate) fn load_view_query(&mut self, view: &Relation, usage: RelationUse) -> PgResult<Box<Query>> {
         let text = view.view_definition().unwrap_or_default();
         if self.expanding_views.contains(&view.oid) {
             if self.allows_view_cycles {
@@ -70,6 +74,7 @@ impl Analyzer<'_> {
         let path = [PG_CATALOG_NAMESPACE, view.namespace];
         let mut inner = self.analyzer_for_stored_text(&path);
         inner.expanding_views.push(view.oid);
+        inner.next_level_use = usage;
         let query = match redoubt_sql::is_stored_tree(text) {
             true => inner.read_stored(crate::stored::TreeKind::Query, text),
             false => inner.analyze_view_text(text),

@@ -36,8 +36,9 @@ impl Analyzer<'_> {
         name: &ast::RelationName,
         perms: Perms,
     ) -> PgResult<(Arc<Relation>, NamespaceItem)> {
-        let relation =
-            self.open_relation(&name.name).map_err(|error| self.missing_target_error(&name.name, error))?;
+        let relation = self
+            .open_relation(&name.name, Some(redoubt_functions::RelationUse::Write))
+            .map_err(|error| self.missing_target_error(&name.name, error))?;
         let cannot = |what: &str| {
             let message = format!("cannot change {what} \"{}\"", relation.name);
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
@@ -271,6 +272,7 @@ impl Analyzer<'_> {
             expanding_views: self.expanding_views.clone(),
             allows_view_cycles: self.allows_view_cycles,
             depth: self.depth,
+            next_level_use: Default::default(),
             old_and_new_field_types: None,
             execution_error: None,
         }

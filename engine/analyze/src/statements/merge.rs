@@ -45,7 +45,7 @@ impl Analyzer<'_> {
             self.transform_with_clause(with)?;
         }
         let perms = required_privileges(&raw.whens)?;
-        let kind = self.open_relation(&raw.relation.name)?.kind;
+        let kind = self.open_relation(&raw.relation.name, Some(redoubt_functions::RelationUse::Write))?.kind;
         if matches!(kind, RelKind::MatView | RelKind::Sequence | RelKind::ForeignTable)
             || kind == RelKind::View && !Behavior::ExtendedMerge.is_enabled()
         {

@@ -126,7 +126,7 @@ impl Analyzer<'_> {
         if !self.is_composite(base)? || base == types::RECORD {
             return cannot(code::DATATYPE_MISMATCH, format!("its type {type_name} is not a composite type"));
         }
-        let desc = self.catalog.composite_desc(base)?;
+        let desc = self.row_type_desc(base)?;
         let Some(at) = desc.position(&field.name) else {
             return cannot(
                 code::UNDEFINED_COLUMN,

@@ -27,7 +27,8 @@ impl Analyzer<'_> {
     pub(crate) fn in_new_level<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
         self.depth.check_additional_levels(1)?;
         self.depth.current += 1;
-        self.levels.push(QueryLevel::default());
+        let from_use = std::mem::take(&mut self.next_level_use);
+        self.levels.push(QueryLevel { from_use, ..QueryLevel::default() });
         let result = f(self);
         self.levels.pop();
         self.depth.current -= 1;
@@ -68,6 +69,7 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(into.name.pos())));
         }
         self.current_level().scope.window_specs = select.windows.clone();
+        self.current_level().note_locking_clauses(&query.locking);
         let items = self.transform_from_clause(&select.from)?;
         let mut targets = self.transform_target_list(&select.targets, ParseExprKind::SelectTarget)?;
         self.mark_column_origins(&mut targets);

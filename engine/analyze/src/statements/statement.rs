@@ -34,6 +34,7 @@ impl<'a> AnalyzeContext<'a> {
             expanding_views: Vec::new(),
             allows_view_cycles: false,
             depth: Default::default(),
+            next_level_use: Default::default(),
             old_and_new_field_types: None,
             execution_error: None,
         }

@@ -13,7 +13,7 @@ use crate::statements::assign::column_type;
 use crate::visit;
 use redoubt_catalog::{CatalogView, RelKind, Relation};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Oid, TupleDesc, types};
+use redoubt_functions::{Oid, RelationUse, TupleDesc, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
@@ -332,9 +332,15 @@ impl Analyzer<'_> {
         let rt = self.current_level().rtable.len();
         let kind = match stored.source {
             StoredRteKind::Relation(relid) => {
+                let usage = match stored.required_perms & Perms::UPDATE.0 {
+                    _ if target == Some(rt) => RelationUse::Write,
+                    0 => self.current_level().from_use,
+                    _ => RelationUse::LockRows,
+                };
+                self.lock_relation(relid, usage)?;
                 let relation = self.require_relation(relid)?;
                 if relation.kind == RelKind::View && target != Some(rt) {
-                    self.expand_view_in_from(&relation, None)?;
+                    self.expand_view_in_from(&relation, None, usage)?;
                 } else {
                     self.add_relation(&relation, None, Perms::default())?;
                 }

@@ -429,7 +429,7 @@ impl Analyzer<'_> {
                 self.type_name(target)?
             )));
         };
-        let desc = self.catalog.composite_desc(target)?;
+        let desc = self.row_type_desc(target)?;
         let cannot = |detail: String, name: String| {
             PgError::new(code::CANNOT_COERCE, format!("cannot cast type record to {name}"))
                 .detail(detail)

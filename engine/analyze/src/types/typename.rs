@@ -85,7 +85,7 @@ impl Analyzer<'_> {
             let message = format!("improper %TYPE reference (too few dotted names): {dotted}");
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(name.pos)));
         }
-        let relation = self.open_relation(&ast::ObjectName { parts: table.to_vec() })?;
+        let relation = self.open_relation(&ast::ObjectName { parts: table.to_vec() }, None)?;
         let Some(at) = relation.desc.position(&column.name) else {
             let message =
                 format!("column \"{}\" of relation \"{}\" does not exist", column.name, relation.name);

@@ -84,8 +84,6 @@ pub(super) struct DependencyRecorder {
     /// The lookup keys collected by each active recording, innermost last. `None` means a dependency on all of the
     /// catalogs.
     recordings: Mutex<Vec<Option<HashSet<Key, FxBuildHasher>>>>,
-    /// The relations collected by [`SessionCatalog::collect_named_relations`], while it runs.
-    pub(super) named_relations: Mutex<Option<Vec<Oid>>>,
 }
 
 impl DependencyRecorder {
@@ -142,17 +140,6 @@ impl SessionCatalog {
         self.dependency_recorder.recordings.lock().push(Some(HashSet::default()));
         self.dependency_recorder.is_recording.store(true, Relaxed);
         DependencyRecording { session: self, initial_state: state }
-    }
-
-    /// Calls `run`, and also returns the relations that it looked up by name or by row type, in lookup order.
-    pub fn collect_named_relations<T>(&self, run: impl FnOnce() -> T) -> (T, Vec<Oid>) {
-        let outer = self.dependency_recorder.named_relations.lock().replace(Vec::new());
-        let result = run();
-        (
-            result,
-            std::mem::replace(&mut *self.dependency_recorder.named_relations.lock(), outer)
-                .unwrap_or_default(),
-        )
     }
 
     fn has_changed_any_key(&self, keys: &[Key]) -> bool {

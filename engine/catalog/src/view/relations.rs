@@ -57,15 +57,11 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn relation_oid(&self, schema: Oid, name: &str) -> PgResult<Option<Oid>> {
-        let found = self.cached_oid(KeyRef::by_name(LookupKind::RelationByName, schema, name), |store| {
+        self.cached_oid(KeyRef::by_name(LookupKind::RelationByName, schema, name), |store| {
             let key = [Datum::text(name), Datum::Oid(schema)];
             let row: Option<PgClass> = probe_one(store, index::CLASS_NAME, &key)?;
             Ok(row.map(|row| row.oid))
-        })?;
-        if let Some(named) = &mut *self.session.dependency_recorder.named_relations.lock() {
-            named.extend(found);
-        }
-        Ok(found)
+        })
     }
 
     /// Returns the first relation with this name in the search path `path`.

@@ -193,12 +193,6 @@ impl CatalogView<'_> {
     /// `42809` if the type is not composite. Also fails if a catalog page cannot be read.
     pub fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
         let info = self.require_type_info(self.base_type(type_oid, -1)?.0)?;
-        if let Some(named) = &mut *self.session.dependency_recorder.named_relations.lock()
-            && info.relation_oid != 0
-            && !named.contains(&info.relation_oid)
-        {
-            named.push(info.relation_oid);
-        }
         let relation = if info.relation_oid == 0 { None } else { self.relation_by_oid(info.relation_oid)? };
         relation.map(|relation| relation.desc.clone()).ok_or_else(|| {
             PgError::new(code::WRONG_OBJECT_TYPE, format!("type {} is not composite", info.name))

@@ -1,6 +1,5 @@
 //! An instance's gRPC connections: outgoing to each read replica, and incoming from each instance that sends it tasks.
 
-use super::ReadReplicaDirectory;
 use super::codec::TaskCodec;
 use crate::error::to_datafusion;
 use crate::run::{configure_session, new_runtime_env, runtime};
@@ -13,6 +12,7 @@ use futures_util::stream;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use redoubt_access::Engine;
+use redoubt_exec::columnar::ReadReplicaDirectory;
 use redoubt_exec::{WorkLimits, WorkSpace};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;

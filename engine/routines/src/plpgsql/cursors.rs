@@ -10,6 +10,7 @@ use crate::caller::CursorQuery;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_sql::tree::FetchDirection;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::running::changes_rows;
 
 impl Machine<'_> {
@@ -102,8 +103,7 @@ impl Machine<'_> {
         query: &redoubt_sql::tree::DmlStatement,
         params: &redoubt_analyze::Params,
     ) -> PgResult<redoubt_statement::run::PlannedStatement> {
-        let tx = self.caller.tx;
-        tx.plan_for_row_fraction(query, params, tx.planner_settings().cursor_tuple_fraction)
+        self.caller.tx.plan_with(query, params, &PlanOptions::for_cursor())
     }
 
     pub fn close_cursor(&mut self, slot: Slot) -> PgResult<()> {

@@ -16,12 +16,11 @@ pub(crate) use origin::{FragmentKind, SqlFragment};
 use parking_lot::Mutex;
 pub(crate) use plan_registry::PlanRegistry;
 use redoubt_analyze::query::{ColumnType, Query};
-use redoubt_analyze::{
-    AnalyzeContext, NameConflict, Params, RecordFields, VariableName, VariableNames, analyze_statement, visit,
-};
+use redoubt_analyze::{NameConflict, Params, RecordFields, VariableName, VariableNames};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStatement};
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::plan_cache::{CachedPlan, NameResolutionConditions, ignore_parameter_value_errors};
 use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
@@ -434,26 +433,26 @@ impl Expression {
         values: &[Datum],
         shape: &mut QueryShape,
     ) -> PgResult<PlannedStatement> {
-        let (tx, dml) = (machine.caller.tx, self.dml_statement()?);
-        let plan = |scope: &StatementScope<'_>| {
-            let env = scope.env();
-            let params = self.params(machine);
-            // USAGE is only checked for names that are looked up through the scope's own search path, so passing a copy
-            // skips the check.
-            let copy = self.has_checked_schema_usage(machine, scope).then(|| scope.search_path.clone());
-            let search_path = copy.as_ref().unwrap_or(&scope.search_path);
-            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, search_path, params };
-            let (mut query, params) = analyze_statement(&dml, context)?;
-            shape.columns = query_columns(&query);
-            visit::params_to_constants(&mut query, values);
+        let tx = machine.caller.tx;
+        let dml = self.dml_statement()?;
+        let text = matches!(self.origin.kind, FragmentKind::Statement).then_some(&*self.origin.text);
+        let options = PlanOptions { param_values: values, ..PlanOptions::for_routine(text) };
+        let new_scope = || super::machine::function_scope(tx, machine.caller_snapshot.as_ref());
+        tx.run_pipeline(new_scope, &options, |scope| {
+            let has_checked_schema_usage = self.has_checked_schema_usage(machine, scope);
+            let mut analyzed = scope.analyze(
+                &dml,
+                self.params(machine),
+                &PlanOptions { has_checked_schema_usage, ..options },
+            )?;
+            shape.columns = query_columns(&analyzed.query);
             if values.is_empty() {
+                let param_count = analyzed.param_types.len();
                 shape.field_params =
-                    FieldParams::extract(&mut query, &self.inputs, params.types().len(), machine);
+                    FieldParams::extract(&mut analyzed.query, &self.inputs, param_count, machine);
             }
-            let text = matches!(self.origin.kind, FragmentKind::Statement).then_some(&*self.origin.text);
-            tx.plan_routine_query(scope, query, &params, text)
-        };
-        tx.plan_and_lock(|| super::machine::function_scope(tx, machine.caller_snapshot.as_ref()), plan)
+            Ok(analyzed)
+        })
     }
 }
 

@@ -7,7 +7,7 @@ use super::program::*;
 use crate::caller::CursorQuery;
 use crate::routine::{do_block, resolve_call, run_call, uses_backslash_escapes};
 use redoubt_analyze::query::{ColumnType, CommandType};
-use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
+use redoubt_analyze::{Params, VariableNames};
 use redoubt_error::Severity;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::TupleStore;
@@ -15,6 +15,7 @@ use redoubt_functions::{Datum, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
 use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::nested_usage::NestedUsageMeter;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::changes_rows;
 use std::sync::Arc;
@@ -416,20 +417,14 @@ impl<'s> Machine<'s> {
         self.begin_statement()?;
         let (caller, callers) = (self.caller, self.caller_snapshot.clone());
         let mut columns: ResultColumns = Arc::new([]);
-        let planned = caller.tx.plan_and_lock(
+        let options = PlanOptions::for_routine(Some(&*origin.text));
+        let planned = caller.tx.run_pipeline(
             || function_scope(caller.tx, callers.as_ref()),
+            &options,
             |scope| {
-                let env = scope.env();
-                let params = params.clone();
-                let context = AnalyzeContext {
-                    catalog: scope.catalog(),
-                    env: &env,
-                    search_path: &scope.search_path,
-                    params,
-                };
-                let (query, params) = analyze_statement(dml, context)?;
-                columns = super::expression::query_columns(&query);
-                caller.tx.plan_routine_query(scope, query, &params, Some(&*origin.text))
+                let analyzed = scope.analyze(dml, params.clone(), &options)?;
+                columns = super::expression::query_columns(&analyzed.query);
+                Ok(analyzed)
             },
         );
         Ok((planned.map_err(|error| origin.annotate_error(error))?, columns))

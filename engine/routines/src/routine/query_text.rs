@@ -1,12 +1,13 @@
 //! Runs queries that are passed to built-in functions as text.
 
 use super::{called_function, run_nested_call};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::in_use::StatementCallerKind;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::run::BoundParams;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
@@ -39,16 +40,9 @@ pub fn run_read_only_query(
     let tx = env.tx;
     let look = || StatementScope::new(tx, env.scope.snapshot.clone());
     run_nested_call(tx, &*called_function(env, context)?, || {
-        let planned = tx.plan_and_lock(look, |scope| {
-            let (env, params) = (scope.env(), Params::with_fixed_types(Vec::new()));
-            let context = AnalyzeContext {
-                catalog: scope.catalog(),
-                env: &env,
-                search_path: &scope.search_path,
-                params,
-            };
-            let (query, params) = analyze_statement(&dml, context).map_err(placed)?;
-            tx.plan_for_row_executor(scope, query, &params)
+        let options = PlanOptions::for_routine(None);
+        let planned = tx.run_pipeline(look, &options, |scope| {
+            scope.analyze(&dml, Params::with_fixed_types(Vec::new()), &options).map_err(placed)
         })?;
         if !planned.plan.read_only {
             if planned.columns.is_empty() {

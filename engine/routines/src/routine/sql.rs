@@ -13,8 +13,7 @@ use crate::caller::Caller;
 use parking_lot::Mutex;
 use redoubt_analyze::query::{CommandType, Query};
 use redoubt_analyze::{
-    AnalyzeContext, NameConflict, Params, VariableName, VariableNames, analyze_statement, coerce_results,
-    output_parameter_types,
+    AnalyzeContext, NameConflict, Params, VariableName, VariableNames, coerce_results, output_parameter_types,
 };
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
@@ -27,10 +26,11 @@ use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::nested_usage::NestedUsageMeter;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::plan_cache::CachedPlan;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
-use redoubt_statement::scope::{PG_CATALOG, StatementScope};
+use redoubt_statement::scope::{PG_CATALOG, StatementScope, analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
@@ -300,35 +300,25 @@ impl SqlFunction {
             }
         }
         let mut output: OutputDescription = (Arc::new([]), ResultShape::Void);
-        let plan = |scope: &StatementScope<'_>| {
-            let env = scope.env();
-            // USAGE is only checked for names that are looked up through the scope's own search path, so passing a copy
-            // skips the check.
-            let search_path = if is_checked { &scope.search_path.clone() } else { &scope.search_path };
-            let context =
-                |params| AnalyzeContext { catalog: scope.catalog(), env: &env, search_path, params };
-            let (mut query, params) = analyze_statement(dml, context(self.params.clone()))?;
+        let options = PlanOptions { has_checked_schema_usage: is_checked, ..PlanOptions::for_routine(None) };
+        let analyze = |scope: &StatementScope<'_>| {
+            let mut analyzed = scope.analyze(dml, self.params.clone(), &options)?;
             if is_last {
                 // The result's row type may have changed while the statement was waiting for its locks.
                 let shape = self.result_shape.with_current_columns(&scope.catalog())?;
-                output = (
-                    self.convert_result(
-                        &mut query,
-                        &shape,
-                        self.expected_columns.as_ref(),
-                        context(self.params.clone()),
-                    )?,
-                    shape,
-                );
+                let env = StatementEnv { catalog: scope.catalog(), ..scope.env() };
+                let context = AnalyzeContext { params: self.params.clone(), ..analyze_context(scope, &env) };
+                let expected = self.expected_columns.as_ref();
+                output = (self.convert_result(&mut analyzed.query, &shape, expected, context)?, shape);
             }
+            Ok(analyzed)
+        };
+        let (planned, cached) = tx.plan_for_cache_in_scope(look, || {
             // The plan is only valid for the current role, because another role may lack USAGE on the schemas that the
             // body refers to.
-            Ok(PlannedStatement {
-                valid_only_for_user: Some(tx.session_info.user_oid()),
-                ..tx.plan_for_row_executor(scope, query, &params)?
-            })
-        };
-        let (planned, cached) = tx.plan_for_cache_in_scope(look, || tx.plan_and_lock(look, plan))?;
+            let valid_only_for_user = Some(tx.session_info.user_oid());
+            Ok(PlannedStatement { valid_only_for_user, ..tx.run_pipeline(look, &options, analyze)? })
+        })?;
         *kept.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
         Ok((planned.plan, output, with_session_search_path(&self.proc_row, look()?)?))
     }

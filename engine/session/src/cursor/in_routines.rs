@@ -5,8 +5,8 @@ use super::declaration::choose_scroll_method;
 use super::row_store::CursorRowStore;
 use super::{Cursor, ScrollMethod};
 use crate::session::Session;
+use redoubt_analyze::Params;
 use redoubt_analyze::query::ColumnType;
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, TupleDesc};
 use redoubt_plan::{NodeKind, Plan};
@@ -16,8 +16,9 @@ use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::in_use::StatementCallerKind;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::run::BoundParams;
-use redoubt_statement::scope::{StatementScope, analyze_context};
+use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
 impl Session {
@@ -159,16 +160,12 @@ impl Cursor {
         let tx = session.tx();
         tx.txn().advance_command()?;
         let new = definitions.replace_if_outdated(tx, &old.plan, || {
-            tx.plan_and_lock(
-                || StatementScope::current(tx),
-                |scope| {
-                    let env = scope.env();
-                    let context = AnalyzeContext { params: params.clone(), ..analyze_context(scope, &env) };
-                    let (query, params) =
-                        analyze_statement(dml, context).map_err(redoubt_analyze::without_position)?;
-                    tx.plan_for_row_executor(scope, query, &params)
-                },
-            )
+            tx.plan_with(dml, params, &PlanOptions::for_routine(None)).map_err(|error| {
+                match error.fields().position {
+                    Some(_) => redoubt_analyze::without_position(error),
+                    None => error,
+                }
+            })
         })?;
         let plan = &new.as_ref().unwrap_or(old).plan;
         let types = |plan: &Plan| {

@@ -5,9 +5,11 @@ use super::{
 };
 use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::columnar::{ColumnarEngine, TableToCache};
 use redoubt_functions::types::{INT8, OID};
 use redoubt_functions::{CallContext, Datum, Rows};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::executor_choice::columnar_engine;
 use redoubt_txn::LockMode;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! { "redoubt_prewarm": prewarm; };
@@ -28,13 +30,14 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
             format!("permission denied for table {}", relation.name),
         ));
     }
-    let heap = env.scope.open_heap(&relation)?;
-    let blocks = redoubt_statement::executor_choice::prewarm(
-        heap,
-        (&relation.desc, env),
-        &env.scope.snapshot,
-        env.tx.column_cache_bytes(),
-    )?;
+    let columnar = columnar_engine().ok_or_else(|| PgError::unsupported("the column cache"))?;
+    let blocks = columnar.prewarm(TableToCache {
+        heap: env.scope.open_heap(&relation)?,
+        desc: &relation.desc,
+        env,
+        snapshot: &env.scope.snapshot,
+        cache_bytes: env.tx.column_cache_bytes(),
+    })?;
     Ok(Datum::Int8(blocks.into()))
 }
 
@@ -48,7 +51,7 @@ fn cached_tables(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRe
         ("blks_read", INT8),
         ("file_bytes", INT8),
     ]);
-    let rows = redoubt_statement::executor_choice::cached_tables().into_iter().map(|cached| {
+    let rows = columnar_engine().into_iter().flat_map(ColumnarEngine::cached_tables).map(|cached| {
         let table = [cached.table.database, cached.table.relation].map(Datum::Oid);
         let counts = [
             cached.cached_blocks,

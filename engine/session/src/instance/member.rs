@@ -65,7 +65,7 @@ impl Instance {
     /// Runs the query fragments that another instance sends over a socket.
     pub fn run_query_fragments(&self, socket: UnixStream) {
         if let Some(peers) = self.shared.peer_connections.get() {
-            peers.serve(socket);
+            peers.clone().run_fragments(socket);
         }
     }
 

@@ -1,8 +1,8 @@
 //! The hint table, `hint_plan.hints`. Version 1.5 of the extension identifies a statement in it by its text, and
 //! version 1.8 by its query identifier.
 
-use super::StatementTextSource;
 use crate::in_use::StatementCallerKind;
+use crate::pipeline::StatementOrigin;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -59,12 +59,12 @@ impl Transaction<'_> {
     pub(super) fn stored_hints(
         self,
         table: &Relation,
-        text: StatementTextSource<'_>,
+        origin: StatementOrigin<'_>,
     ) -> PgResult<Option<String>> {
         let noted = self.state.libraries.hinted_text.borrow().clone();
-        let keys = match (text, noted) {
-            (StatementTextSource::Routine(text), _) => self.hint_table_keys(text, 0)?,
-            (StatementTextSource::Client, Some(noted))
+        let keys = match (origin, noted) {
+            (StatementOrigin::Routine(Some(text)), _) => self.hint_table_keys(text, 0)?,
+            (StatementOrigin::Client, Some(noted))
                 if noted.call_depth == self.state.modes.call_depth.get() =>
             {
                 self.hint_table_keys(&noted.text, noted.statement_offset)?

@@ -63,8 +63,8 @@ impl CachedPlan {
 }
 
 impl EvictedPlan {
-    /// Rebuilds an evicted plan, without sending notices, taking locks or checking privileges. The next execution takes
-    /// the locks and checks the privileges.
+    /// Rebuilds an evicted plan, without sending notices or checking privileges. Like any cached plan, it must be
+    /// revalidated before it runs.
     ///
     /// Returns `None` if the settings have changed or planning fails. The statement is then planned like any other
     /// whose plan is stale.
@@ -78,10 +78,7 @@ impl EvictedPlan {
             return Ok(None);
         }
         let recording = scope.catalog().start_recording();
-        let planned = tx.without_notices(|| tx.plan_tracking_clock_reads(plan));
-        let allowed = planned
-            .and_then(|planned| tx.check_non_system_views_allowed(scope, &planned.plan).map(|()| planned));
-        let Ok(planned) = propagate_transient_error(allowed)? else { return Ok(None) };
+        let Ok(planned) = propagate_transient_error(tx.without_notices(plan))? else { return Ok(None) };
         let Some(made_under) = PlanConditions::from_recording(scope, recording) else { return Ok(None) };
         let mut cached = CachedPlan::new(scope, made_under, planned).for_prepared_statement();
         *cached.custom_plan_stats.get_mut() = self.custom_plan_stats;

@@ -19,7 +19,7 @@ use redoubt_routines::routine::{self, PLPGSQL_LANGUAGE_NAME};
 use redoubt_sql::tree::{CreateFunction, Persistence, SqlBody};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::stored_text::{routine_body_to_stored, with_analyze_context};
+use redoubt_statement::stored_text::routine_body_to_stored;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -316,25 +316,18 @@ fn analyze_sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> 
     }
     let params =
         Params::with_types_and_names(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
-    loop {
-        let (scope, params) = (&StatementScope::current(scope.tx)?, params.clone());
-        let analyze = || {
-            with_analyze_context(scope, |context| {
-                RoutineBody::analyze(sql, AnalyzeContext { params, ..context })
-            })
-        };
-        let Some(body) = scope.analyze_before_locking(analyze)? else { continue };
-        let referenced_objects: Vec<_> =
-            body.statements.iter().flat_map(|(query, _)| query_references(query)).collect();
-        if !crate::ddl::views::view::lock_referenced_relations(scope, &referenced_objects)? {
-            scope.check_referenced_types(&referenced_objects)?;
-            return Ok(FunctionBody {
-                sql_body: Some(routine_body_to_stored(scope, &body)?),
-                referenced_objects,
-                ..FunctionBody::default()
-            });
-        }
-    }
+    let references = |body: &RoutineBody| {
+        Vec::from_iter(body.statements.iter().flat_map(|(query, _)| query_references(query)))
+    };
+    let (scope, body) = crate::ddl::views::view::analyze_definition(
+        scope.tx,
+        |context| RoutineBody::analyze(sql, AnalyzeContext { params: params.clone(), ..context }),
+        references,
+    )?;
+    let referenced_objects = references(&body);
+    scope.check_referenced_types(&referenced_objects)?;
+    let sql_body = Some(routine_body_to_stored(&scope, &body)?);
+    Ok(FunctionBody { sql_body, referenced_objects, ..FunctionBody::default() })
 }
 
 /// Checks that a new definition may replace an existing function (PostgreSQL's `ProcedureCreate`).

@@ -2,6 +2,7 @@
 
 use crate::ddl::objects::lookup::{check_not_system, check_owner, lock_existing_relation};
 use crate::ddl::roles::role::role_oid;
+use crate::ddl::views::view::analyze_definition;
 use redoubt_analyze::{ParseExprKind, analyze_condition, policy_references};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::index_oids::POLICY_OID;
@@ -11,9 +12,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreatePolicy, ObjectName, ObjectRef, Policy, RoleSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{
-    expression_table_info, expression_to_stored, read_expression, with_analyze_context,
-};
+use redoubt_statement::stored_text::{expression_table_info, expression_to_stored, read_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -157,23 +156,16 @@ fn apply_clauses(
     let shape = expression_table_info(table);
     for (raw, text) in [(&policy.using, &mut row.polqual), (&policy.with_check, &mut row.polwithcheck)] {
         let Some(raw) = raw else { continue };
-        *text = loop {
-            let scope = &StatementScope::current(scope.tx)?;
-            let analyze = || {
-                with_analyze_context(scope, |context| {
-                    analyze_condition(raw, ParseExprKind::Policy, "POLICY", &shape, context)
-                })
-                .map_err(redoubt_analyze::without_position)
-            };
-            let Some(condition) = scope.analyze_before_locking(analyze)? else { continue };
-            if !crate::ddl::views::view::lock_referenced_relations(
-                scope,
-                &policy_references(&condition, table.oid),
-            )? {
-                scope.check_expression_type_usage(raw, &condition)?;
-                break Some(expression_to_stored(scope, &condition)?);
-            }
-        };
+        let (scope, condition) = analyze_definition(
+            scope.tx,
+            |context| {
+                analyze_condition(raw, ParseExprKind::Policy, "POLICY", &shape, context)
+                    .map_err(redoubt_analyze::without_position)
+            },
+            |condition| policy_references(condition, table.oid),
+        )?;
+        scope.check_expression_type_usage(raw, &condition)?;
+        *text = Some(expression_to_stored(&scope, &condition)?);
     }
     Ok(())
 }

@@ -8,8 +8,8 @@ use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
-use redoubt_statement::executor_choice::StatementOrigin;
 use redoubt_statement::in_use::StatementCallerKind;
+use redoubt_statement::pipeline::{PlanOptions, StatementOrigin};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
@@ -60,16 +60,12 @@ fn run_with_latest_snapshot(
     limit: usize,
 ) -> PgResult<Vec<Vec<Datum>>> {
     const PG_CATALOG: Oid = 11;
+    let options = PlanOptions { origin: StatementOrigin::Validation, ..PlanOptions::default() };
     let (scope, planned) = loop {
         let mut scope = StatementScope::with_latest_snapshot(tx)?;
         scope.search_path = vec![PG_CATALOG];
-        scope.is_validating_constraints = true;
-        let planned = tx.plan_in_scope(
-            &scope,
-            &statement(&scope)?,
-            &Params::with_fixed_types(Vec::new()),
-            StatementOrigin::ServerGenerated,
-        )?;
+        let analyzed = scope.analyze(&statement(&scope)?, Params::with_fixed_types(Vec::new()), &options)?;
+        let planned = scope.rewrite_and_plan(analyzed, &options)?;
         // Partitions of a referenced table may not be locked yet.
         if !scope.lock_remaining_plan_tables(&planned.plan)? {
             break (scope, planned);

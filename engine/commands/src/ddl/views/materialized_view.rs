@@ -2,7 +2,7 @@
 //! src/backend/commands/matview.c).
 
 use super::concurrent_refresh::RefreshedViewRows;
-use super::view::{lock_referenced_relations, references_temporary_relation};
+use super::view::{analyze_definition, references_temporary_relation};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing_relation};
 use crate::ddl::relation_creation_target;
 use crate::ddl::tables::alter_table::load_relation;
@@ -12,7 +12,7 @@ use crate::ddl::tables::row_check::qualified_table_name;
 use crate::ddl::tables::storage_options::table_options;
 use crate::ddl::tables::truncate::{check_not_in_use, truncate_storage};
 use redoubt_access::InsertBuffer;
-use redoubt_analyze::query::{Expr, Query};
+use redoubt_analyze::query::Expr;
 use redoubt_analyze::{Params, analyze_statement, expr_references, query_references};
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_catalog::{RelKind, Relation};
@@ -22,7 +22,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
 use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_expression, view_query_to_stored, with_analyze_context};
+use redoubt_statement::stored_text::{read_expression, view_query_to_stored};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, PredicateCheckTarget};
 use redoubt_version::Behavior;
@@ -43,15 +43,8 @@ pub(crate) fn create_materialized_view(
         return Err(PgError::internal("a materialized view has a query"));
     };
     let dml = DmlStatement::Select(raw.clone());
-    let query: Query = loop {
-        let scope = StatementScope::current(tx)?;
-        let analyze = || with_analyze_context(&scope, |context| analyze_statement(&dml, context));
-        let Some((query, _)) = scope.analyze_before_locking(analyze)? else { continue };
-        if !lock_referenced_relations(&scope, &query_references(&query))? {
-            break query;
-        }
-    };
-    let scope = StatementScope::current(tx)?;
+    let (scope, query) =
+        analyze_definition(tx, |context| Ok(analyze_statement(&dml, context)?.0), query_references)?;
     let references = query_references(&query);
     scope.check_referenced_types(&references)?;
     if references_temporary_relation(&scope, &references)? {

@@ -1,6 +1,6 @@
 //! CREATE RULE, and renaming, enabling and disabling rules. The analyzer's rewriter applies them.
 
-use super::view::lock_referenced_relations;
+use super::view::analyze_definition;
 use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
 use crate::ddl::tables::row_check::{qualified_table_name, query_with_latest_snapshot};
 use redoubt_analyze::query::{CommandType, TargetEntry};
@@ -13,7 +13,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateRule, ObjectRef, TriggerState};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_output_env, view_query_to_stored, with_analyze_context};
+use redoubt_statement::stored_text::{canonical_output_env, view_query_to_stored};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -23,16 +23,13 @@ const VIEW_RULE_NAME: &str = "_RETURN";
 
 pub(crate) fn create_rule(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
     let table = lock_table(tx, &create.relation)?;
-    let (scope, rule, references) = loop {
-        let scope = StatementScope::current(tx)?;
-        let analyze = || with_analyze_context(&scope, |context| Rule::analyze(create, &table, context));
-        let Some(rule) = scope.analyze_before_locking(analyze)? else { continue };
-        let references = rule.references(table.oid);
-        if !lock_referenced_relations(&scope, &references)? {
-            scope.check_referenced_types(&references)?;
-            break (scope, rule, references);
-        }
-    };
+    let (scope, rule) = analyze_definition(
+        tx,
+        |context| Rule::analyze(create, &table, context),
+        |rule| rule.references(table.oid),
+    )?;
+    let references = rule.references(table.oid);
+    scope.check_referenced_types(&references)?;
     if create.event == EV_TYPE_SELECT {
         return define_view(&scope, create, &table, &rule);
     }

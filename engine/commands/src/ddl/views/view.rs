@@ -4,7 +4,7 @@
 use crate::ddl::relation_creation_target;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::query::{Query, TargetEntry};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_to_resolve_names, query_references};
+use redoubt_analyze::{AnalyzeContext, analyze_to_resolve_names, query_references};
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::{RelKind, Relation};
@@ -12,7 +12,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation;
 use redoubt_functions::{Oid, parse_bool, types};
 use redoubt_sql::tree::{CheckOption, CreateView, DefElem, DmlStatement, Persistence, StatementKind};
-use redoubt_statement::scope::StatementScope;
+use redoubt_statement::env::RelationLocking;
+use redoubt_statement::scope::{StatementScope, analyze_context};
 use redoubt_statement::stored_text::view_query_to_stored;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -29,18 +30,9 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     }
     tx.ensure_transaction()?;
     let raw = if create.recursive { recursive_query(create)? } else { create.query.clone() };
-    let query = loop {
-        let scope = StatementScope::current(tx)?;
-        let Some(query) = scope.analyze_before_locking(|| analyze_view_query(&scope, raw.clone()))? else {
-            continue;
-        };
-        // The referenced relations must not be renamed or dropped before the view's dependencies are recorded. If a new
-        // lock was taken, it may have involved a wait after which names resolve differently, so analyze again.
-        if !lock_referenced_relations(&scope, &query_references(&query))? {
-            break query;
-        }
-    };
-    let scope = StatementScope::current(tx)?;
+    let select = DmlStatement::Select(raw);
+    let (scope, query) =
+        analyze_definition(tx, |context| analyze_to_resolve_names(&select, context), query_references)?;
     let columns = view_columns(&scope, create, &query)?;
     let options = view_options(&create.options, create.check_option)?;
     if options.iter().any(|option| option.starts_with("check_option="))
@@ -93,11 +85,30 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     ddl.set_view_query(view, &text, &references)
 }
 
+/// Analyzes a new definition and locks the relations that it references, which must not be renamed or dropped before
+/// its dependencies are recorded. Also returns a scope that was taken after the locks.
+pub(crate) fn analyze_definition<'s, T>(
+    tx: Transaction<'s>,
+    analyze: impl Fn(AnalyzeContext<'_>) -> PgResult<T>,
+    references: impl Fn(&T) -> Vec<ObjectAddress>,
+) -> PgResult<(StatementScope<'s>, T)> {
+    loop {
+        let scope = StatementScope::current(tx)?;
+        let analyzed = analyze(analyze_context(&scope, &scope.locking_env(RelationLocking::Named)));
+        let renewed = StatementScope::current(tx)?;
+        if renewed.search_path != scope.search_path {
+            continue;
+        }
+        let definition = analyzed?;
+        // Analysis does not lock a relation that a constant names, as in `nextval('s')`.
+        if !lock_referenced_relations(&scope, &references(&definition))? {
+            return Ok((renewed, definition));
+        }
+    }
+}
+
 /// Locks the relations that a query references, and returns whether any lock was newly acquired.
-pub(crate) fn lock_referenced_relations(
-    scope: &StatementScope<'_>,
-    references: &[ObjectAddress],
-) -> PgResult<bool> {
+fn lock_referenced_relations(scope: &StatementScope<'_>, references: &[ObjectAddress]) -> PgResult<bool> {
     let mut any_new = false;
     for object in references.iter().filter(|object| object.class == class::RELATION && object.sub_id == 0) {
         any_new |= scope.tx.lock_relation(scope, object.object, LockMode::AccessShare)?;
@@ -181,14 +192,6 @@ fn replace_view(
         })?;
     }
     ddl.change_relation(view.oid, |class| class.reloptions = options)
-}
-
-fn analyze_view_query(scope: &StatementScope<'_>, raw: Box<redoubt_sql::tree::Query>) -> PgResult<Query> {
-    let env = scope.env();
-    let params = Params::with_fixed_types(Vec::new());
-    let context =
-        AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path, params };
-    analyze_to_resolve_names(&DmlStatement::Select(raw), context)
 }
 
 /// Expands `CREATE RECURSIVE VIEW v (a, b) AS q` to the query `WITH RECURSIVE v (a, b) AS (q) SELECT a, b FROM v`.

@@ -2,11 +2,12 @@
 
 use super::TriggerCall;
 use crate::routine::run_nested_call;
+use redoubt_analyze::Params;
 use redoubt_analyze::equal::datums_identical;
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, RecordValue};
 use redoubt_statement::in_use::StatementCallerKind;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -149,24 +150,14 @@ impl RowKey {
         let dml = statements.first().filter(|_| statements.len() == 1).and_then(|only| only.kind.as_dml());
         let dml = dml.ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "invalid name of a table or column"))?;
         tx.txn().advance_command()?;
-        let look = || StatementScope::current(tx);
-        let planned = tx.plan_and_lock(look, |scope| {
-            let (env, params) = (scope.env(), Params::with_fixed_types(self.types.clone()));
-            let context = AnalyzeContext {
-                catalog: scope.catalog(),
-                env: &env,
-                search_path: &scope.search_path,
-                params,
-            };
-            let (query, params) = analyze_statement(&dml, context)?;
-            tx.plan_for_row_executor(scope, query, &params)
-        })?;
+        let params = Params::with_fixed_types(self.types.clone());
+        let planned = tx.plan_with(&dml, &params, &PlanOptions::for_routine(None))?;
         let mut audit = tx.audit_plan(
             &planned.plan,
             Some(text),
             BoundParams::from_numbered(&planned.param_types, &self.values),
         )?;
-        let count = look()?.run_plan_with_callback(
+        let count = StatementScope::current(tx)?.run_plan_with_callback(
             &planned.plan,
             &self.values,
             StatementCallerKind::Nested,
