@@ -126,7 +126,7 @@ fn xml_element_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::{Client, Config, Credentials};
     use object_store::ObjectStoreExt;
@@ -139,7 +139,7 @@ mod tests {
 
     /// Starts a mock object store that sends the given responses in order, and returns a client for it. The client must
     /// never need to back off.
-    fn client(responses: Vec<(u16, String)>) -> Client {
+    pub(crate) fn client(responses: Vec<(u16, String)>) -> Client {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
         std::thread::spawn(move || {
@@ -152,7 +152,8 @@ mod tests {
                 stream.read_exact(&mut vec![0; length]).expect("its body");
                 let head =
                     format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}", body.len());
-                write!(stream.get_mut(), "{head}\r\n\r\n{body}").expect("answered");
+                let tag: u32 = body.bytes().map(u32::from).sum();
+                write!(stream.get_mut(), "{head}\r\nETag: {tag}\r\n\r\n{body}").expect("answered");
             }
         });
         let keys = AwsCredential { key_id: "test".into(), secret_key: "test".into(), token: None };

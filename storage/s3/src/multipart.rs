@@ -2,14 +2,10 @@
 
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{Error, MultipartId, ObjectStoreExt, PutPayload, Result};
-use std::time::{Duration, SystemTime};
+use object_store::{Error, MultipartId, ObjectMeta, ObjectStoreExt, PutPayload, Result};
 use tokio::runtime::Handle;
 
 use crate::client::{Client, RequestOptions};
-
-/// How far the store's clock may be behind ours, when an object's age tells whether an upload has made it.
-const MAX_CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 /// A multipart upload. The object appears when the upload is completed. Dropping this value before then aborts the
 /// upload.
@@ -22,7 +18,6 @@ pub struct MultipartUploader {
     has_checksum: bool,
     parts: Vec<PartId>,
     size_bytes: u64,
-    started_at: SystemTime,
     is_complete: bool,
     runtime: Handle,
 }
@@ -35,7 +30,6 @@ impl MultipartUploader {
     pub async fn start(client: &Client, path: &Path, part: &PutPayload) -> Result<Self> {
         let attempt = |options: RequestOptions| async move {
             let store = client.store_with_options(options)?;
-            let started_at = SystemTime::now();
             let mut upload = Self {
                 id: store.create_multipart(path).await?,
                 client: client.clone(),
@@ -43,7 +37,6 @@ impl MultipartUploader {
                 has_checksum: options.has_checksum,
                 parts: Vec::new(),
                 size_bytes: part.content_length() as u64,
-                started_at,
                 is_complete: false,
                 runtime: Handle::current(),
             };
@@ -74,10 +67,11 @@ impl MultipartUploader {
         let store = self
             .client
             .store_with_options(RequestOptions { has_checksum: self.has_checksum, timeout_doublings: 0 })?;
+        let before = self.current_object().await;
         let request = || store.complete_multipart(&self.path, &self.id, self.parts.clone());
         match self.client.with_retries(request).await {
             // If the reply was lost, a store may answer the repeated request by saying that it has no such upload.
-            Err(Error::NotFound { .. }) if self.has_made_object().await => {}
+            Err(Error::NotFound { .. }) if self.has_replaced(&before).await => {}
             Err(Error::NotFound { .. }) => {
                 let source =
                     "the store no longer has the upload, and does not show that it was completed".into();
@@ -89,13 +83,18 @@ impl MultipartUploader {
         Ok(())
     }
 
-    /// Whether the object has this upload's size, and is not older than the upload.
-    async fn has_made_object(&self) -> bool {
-        let Ok(store) = self.client.default_store() else { return false };
-        self.client.with_retries(|| store.head(&self.path)).await.is_ok_and(|found| {
-            found.size == self.size_bytes
-                && SystemTime::from(found.last_modified) + MAX_CLOCK_SKEW >= self.started_at
-        })
+    async fn current_object(&self) -> Result<Option<ObjectMeta>> {
+        match self.client.default_store()?.head(&self.path).await {
+            Err(Error::NotFound { .. }) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Whether the object has this upload's size, and is known to be another one than `before`.
+    async fn has_replaced(&self, before: &Result<Option<ObjectMeta>>) -> bool {
+        let Ok(before) = before else { return false };
+        let now = self.client.with_retries(|| self.current_object()).await;
+        matches!(now, Ok(Some(now)) if now.size == self.size_bytes && Some(&now) != before.as_ref())
     }
 
     async fn send(&self, options: RequestOptions, part: &PutPayload) -> Result<PartId> {
@@ -113,6 +112,37 @@ impl Drop for MultipartUploader {
                 let objects = client.default_store()?;
                 client.with_retries(|| objects.abort_multipart(&path, &id)).await
             });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error_response::tests::client;
+
+    #[test]
+    fn an_upload_that_the_store_has_forgotten_counts_only_if_it_made_the_object() {
+        let started = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
+        let forgotten = "<Error><Code>NoSuchUpload</Code></Error>";
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        for (before, after, is_made) in [
+            ((404, ""), (200, "new"), true),
+            ((200, "old"), (200, "new"), true),
+            ((200, "old"), (200, "old"), false),
+            ((404, ""), (200, "another"), false),
+            ((404, ""), (404, ""), false),
+            ((403, ""), (200, "old"), false),
+        ] {
+            let responses = [(200, started), (200, ""), before, (404, forgotten), after];
+            let client = client(responses.map(|(status, body)| (status, body.to_owned())).to_vec());
+            let outcome = runtime.block_on(async {
+                MultipartUploader::start(&client, &Path::from("object"), &"new".into())
+                    .await?
+                    .complete()
+                    .await
+            });
+            assert_eq!(outcome.is_ok(), is_made, "{before:?}, {after:?}: {outcome:?}");
         }
     }
 }
