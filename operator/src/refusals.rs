@@ -25,19 +25,16 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
     }
     for (index, rule) in spec.access_rules.iter().enumerate() {
         let refuse = |is_wrong, what| refuse_if(is_wrong, format!("accessRules[{index}] {what}"));
-        let words = split_hba_rule(rule);
+        let fields = split_hba_rule(rule);
+        let words = fields.concat();
         let is_host_rule = words.first().is_some_and(|kind| kind.starts_with("host"));
         refuse(rule.contains(['\n', '\r']) || rule.trim_end().ends_with('\\'), "must be one line")?;
         refuse(!is_host_rule, "must begin with host, hostssl or hostnossl")?;
-        refuse(
-            words.iter().skip(4).any(|word| *word == "trust"),
-            "has the method trust, which is not allowed",
-        )?;
+        let has_method =
+            |method: &str| fields.iter().skip(4).chain(fields.last()).flatten().any(|word| word == method);
+        refuse(has_method("trust"), "has the method trust, which is not allowed")?;
         // A sidecar or a forwarded port can deliver any client from the loopback address.
-        refuse(
-            words.iter().skip(4).any(|word| *word == "owner"),
-            "has the method owner, which is not allowed",
-        )?;
+        refuse(has_method("owner"), "has the method owner, which is not allowed")?;
         refuse(words.iter().any(|word| word.starts_with('@')), "must not read a file with @")?;
         refuse(words[0] == "hostssl" && spec.tls_secret.is_none(), "needs tlsSecret")?;
     }
@@ -123,14 +120,25 @@ pub fn check_image_formats(running: &str, printed: &str, allows_downtime: bool) 
     Ok(new.into())
 }
 
-/// Splits a `pg_hba.conf` rule into its words, with quotes removed.
-fn split_hba_rule(rule: &str) -> Vec<String> {
+/// Splits a `pg_hba.conf` rule into its fields, and those into their words, with quotes removed.
+fn split_hba_rule(rule: &str) -> Vec<Vec<String>> {
     let mut is_quoted = false;
     let ends_word = |letter: char| {
         is_quoted ^= letter == '"';
         !is_quoted && (letter.is_whitespace() || ",#".contains(letter))
     };
-    rule.split(ends_word).filter(|word| !word.is_empty()).map(|word| word.replace('"', "")).collect()
+    let mut fields = vec![Vec::new()];
+    for piece in rule.split_inclusive(ends_word) {
+        let word = piece.trim_end_matches(|letter: char| letter.is_whitespace() || ",#".contains(letter));
+        if let Some(field) = fields.last_mut().filter(|_| !word.is_empty()) {
+            field.push(word.replace('"', ""));
+            if !piece.ends_with(',') {
+                fields.push(Vec::new());
+            }
+        }
+    }
+    fields.retain(|field| !field.is_empty());
+    fields
 }
 
 /// Whether a change to the spec's data source (a restore, a clone or an import) is allowed. A source can be corrected
@@ -171,6 +179,8 @@ mod tests {
             ("accessRules: ['host trust trust all md5']", ""),
             ("accessRules: ['host all all all trust#']", "method trust"),
             ("accessRules: ['host all all all owner']", "method owner"),
+            ("accessRules: ['host a,b, c owner,trust all md5']", ""),
+            ("accessRules: ['host a,b, c d all owner # md5']", "method owner"),
             (r#"accessRules: ['host all all 10.0.0.0 255.0.0.0 "trust"']"#, "method trust"),
             (r"accessRules: ['host all all all \']", "one line"),
             (r#"accessRules: ['host " " all all trust']"#, "method trust"),
