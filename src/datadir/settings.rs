@@ -335,7 +335,12 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
     let (log_bytes, lazy_bytes) = (bytes(Parameter::LogSize), bytes(Parameter::LogLazySize));
     // Above half of the log ring, page images would be built only when almost no log space is left.
     if lazy_bytes > log_bytes / 2 {
-        return Err("redoubt.log_lazy_size is more than half of redoubt.log_size".into());
+        return Err(format!(
+            "redoubt.log_lazy_size is more than half of redoubt.log_size: {} MB of {} MB",
+            lazy_bytes >> 20,
+            log_bytes >> 20
+        )
+        .into());
     }
     let coalesce_threshold_chunks = (lazy_bytes / defaults.chunk_bytes as u64) as usize;
     // Shards tick once a second.
