@@ -2,7 +2,7 @@
 
 use crate::peer::command_output;
 use crate::processes::{OwnedProcess, kill_on_parent_exit_command};
-use redoubt_conformance::{read_metrics, redoubt_binary, unused_port, unused_port_range};
+use redoubt_conformance::{read_metrics, redoubt_binary, unused_metrics_port, unused_port_range};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -30,8 +30,8 @@ impl Redoubt {
     /// environment variables.
     pub fn start(home: &Path, is_multi_process: bool, extra_settings: &[String]) -> Result<Redoubt, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
-        let (port, metrics_port) =
-            (unused_port_range(if is_multi_process { CLUSTER_PORT_COUNT } else { 1 }), unused_port());
+        let port = unused_port_range(if is_multi_process { CLUSTER_PORT_COUNT } else { 1 });
+        let metrics_port = unused_metrics_port();
         let mut server = Redoubt {
             home: home.to_path_buf(),
             port,

@@ -50,7 +50,7 @@ pub use executors::{ExecutorComparisonCounts, ExecutorMismatch, ExecutorProxy};
 pub use integrity::{assert_integrity, check_integrity};
 pub use metrics::read_metrics;
 pub use old_directory::{old_directory, unpack};
-pub use ports::unused_port_range;
+pub use ports::{unused_metrics_port, unused_port_range};
 pub use postgis_suite::{PostgisFileResult, PostgisSuite};
 pub use project::project_path;
 pub use random_queries::{CREATE_TABLES_SQL, RandomQueries};

@@ -14,6 +14,11 @@ pub fn unused_port() -> u16 {
     unused_port_range(1)
 }
 
+/// Returns a port for `redoubt.metrics_address` of a cluster of processes, whose instances and nodes use the ports above.
+pub fn unused_metrics_port() -> u16 {
+    unused_port_range(16 + 6)
+}
+
 /// Reserves `count` consecutive unused ports and returns the first.
 pub fn unused_port_range(count: u16) -> u16 {
     let choices = PORT_COUNT + 1 - u32::from(count);

@@ -22,7 +22,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: redoubt, severity: warning }
             exp_annotations:
-              summary: An instance does not answer Prometheus.
+              summary: An instance or a storage node does not answer Prometheus.
   - interval: 1m
     input_series:
       - { series: 'redoubt_is_writer{job="redoubt"}', values: 1+0x20 0+0x20 }
@@ -224,3 +224,98 @@ tests:
           - exp_labels: { job: redoubt, severity: warning }
             exp_annotations:
               summary: The changes of a replication slot were discarded. See redoubt status.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_disk_free_bytes{job="redoubt"}', values: 50e9+0x20 5e9+0x20 }
+      - { series: 'redoubt_disk_size_bytes{job="redoubt"}', values: 100e9+0x41 }
+    alert_rule_test:
+      - { alertname: RedoubtDiskLow, eval_time: 20m }
+      - alertname: RedoubtDiskLow
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: Less than a tenth of a disk, or less than 1 GB, is free. Writes fail when it is full.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_disk_free_bytes{job="redoubt"}', values: 2e9+0x20 9e8+0x20 }
+      - { series: 'redoubt_disk_size_bytes{job="redoubt"}', values: 4e9+0x41 }
+    alert_rule_test:
+      - { alertname: RedoubtDiskLow, eval_time: 20m }
+      - alertname: RedoubtDiskLow
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: Less than a tenth of a disk, or less than 1 GB, is free. Writes fail when it is full.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_disk_free_bytes{job="redoubt"}', values: 30e9+0x20 29e9-4e8x20 }
+      - { series: 'redoubt_disk_size_bytes{job="redoubt"}', values: 100e9+0x41 }
+    alert_rule_test:
+      - { alertname: RedoubtDiskFilling, eval_time: 20m }
+      - alertname: RedoubtDiskFilling
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: At the rate of the last six hours, a disk is full within a day.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_memory_resident_bytes{job="redoubt"}', values: 5e9+0x41 }
+      - { series: 'redoubt_memory_limit_bytes{job="redoubt"}', values: 0+0x10 8e9+0x9 5.2e9+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtMemoryLow, eval_time: 20m }
+      - alertname: RedoubtMemoryLow
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: An instance is near its memory limit, above which statements fail. See redoubt_session_memory().
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_slots_retained_bytes{job="redoubt"}', values: 1e8+0x20 6e8+0x20 }
+      - { series: 'redoubt_slots_limit_bytes{job="redoubt"}', values: 1e9+0x41 }
+    alert_rule_test:
+      - { alertname: RedoubtSlotBehind, eval_time: 20m }
+      - alertname: RedoubtSlotBehind
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: A replication slot retains half its limit, or a quarter of the free disk. See pg_replication_slots.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_slots_retained_bytes{job="redoubt"}', values: 1e9+0x20 6e9+0x20 }
+      - { series: 'redoubt_slots_limit_bytes{job="redoubt"}', values: -1+0x41 }
+      - { series: 'redoubt_disk_free_bytes{job="redoubt", instance="node"}', values: 20e9+0x41 }
+    alert_rule_test:
+      - { alertname: RedoubtSlotBehind, eval_time: 20m }
+      - alertname: RedoubtSlotBehind
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: A replication slot retains half its limit, or a quarter of the free disk. See pg_replication_slots.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_oldest_transaction_seconds{job="redoubt"}', values: 2300+60x41 }
+    alert_rule_test:
+      - { alertname: RedoubtTransactionOld, eval_time: 20m }
+      - alertname: RedoubtTransactionOld
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: A transaction has been open for an hour, and may keep VACUUM from freeing rows. See pg_stat_activity.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_oldest_prepared_transaction_seconds{job="redoubt"}', values: 0+0x10 60+60x30 }
+    alert_rule_test:
+      - { alertname: RedoubtPreparedTransactionOld, eval_time: 20m }
+      - alertname: RedoubtPreparedTransactionOld
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: A transaction has been prepared for ten minutes, and holds its locks. See pg_prepared_xacts.

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Scrape all instances of a cluster in one job, whose name begins with "redoubt".
+# Alert rules for Prometheus. Scrape all instances and storage nodes of a cluster in one job, whose name begins with "redoubt".
 groups:
   - name: redoubt
     rules:
@@ -7,7 +7,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: An instance does not answer Prometheus.
+          summary: An instance or a storage node does not answer Prometheus.
       - alert: RedoubtNoWriter
         expr: count by (job) (up{job=~"redoubt.*"}) unless on (job) redoubt_is_writer == 1
         for: 1m
@@ -116,3 +116,43 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: An instance's configuration is not the cluster's. See redoubt ctl config status.
+      - alert: RedoubtDiskLow
+        expr: redoubt_disk_free_bytes / redoubt_disk_size_bytes < 0.1 or redoubt_disk_free_bytes < 1024 ^ 3
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: Less than a tenth of a disk, or less than 1 GB, is free. Writes fail when it is full.
+      - alert: RedoubtDiskFilling
+        expr: >-
+          predict_linear(redoubt_disk_free_bytes[6h], 86400) < 0
+          and redoubt_disk_free_bytes / redoubt_disk_size_bytes < 0.4
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: At the rate of the last six hours, a disk is full within a day.
+      - alert: RedoubtMemoryLow
+        expr: redoubt_memory_resident_bytes > 0.9 * (redoubt_memory_limit_bytes > 0)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: An instance is near its memory limit, above which statements fail. See redoubt_session_memory().
+      - alert: RedoubtSlotBehind
+        expr: >-
+          redoubt_slots_retained_bytes > 0.5 * (redoubt_slots_limit_bytes > 0)
+          or redoubt_slots_retained_bytes > on (job) group_left 0.25 * min by (job) (redoubt_disk_free_bytes)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: A replication slot retains half its limit, or a quarter of the free disk. See pg_replication_slots.
+      - alert: RedoubtTransactionOld
+        expr: redoubt_oldest_transaction_seconds > 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A transaction has been open for an hour, and may keep VACUUM from freeing rows. See pg_stat_activity.
+      - alert: RedoubtPreparedTransactionOld
+        expr: redoubt_oldest_prepared_transaction_seconds > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A transaction has been prepared for ten minutes, and holds its locks. See pg_prepared_xacts.

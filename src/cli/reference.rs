@@ -161,8 +161,8 @@ fn settings_page() -> String {
 }
 
 fn metrics_page() -> String {
-    let introduction = "Each instance exports these at `/metrics` of `redoubt.metrics_address`, in Prometheus' text format. One that\n\
-        does not apply to it is left out. [Monitoring](monitoring.md) covers probes and alerts.";
+    let introduction = "Instances and storage nodes export these at `/metrics` of `redoubt.metrics_address`, in Prometheus' text format. One that\n\
+        does not apply to a process is left out. [Monitoring](monitoring.md) covers probes and alerts.";
     let row = |(name, metric_type, help): &Metric| {
         [markdown_code_list([name]), format!("{metric_type:?}").to_lowercase(), help.to_string()]
     };

@@ -7,7 +7,7 @@ use crate::datadir::options::ServerOptions;
 use crate::datadir::topology::Topology;
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Result};
-use crate::instance::{server, web};
+use crate::instance::{metrics, server, web};
 use crate::program;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
@@ -63,6 +63,7 @@ pub(crate) fn check_node(dir: &Path, arguments: &[String]) -> Result<()> {
     let settings = settings::load_for_node(dir, arguments)?;
     settings::shard_options(&settings)?;
     settings::choose_io_method(&settings)?;
+    metrics::node::address(&settings, 0)?;
     encryption::cipher_of(dir).map(drop)
 }
 

@@ -4,6 +4,8 @@
 //! scrape. Without the setting `redoubt.metrics_address` there is no recorder, and counting costs nothing.
 
 pub(crate) mod list;
+pub(crate) mod node;
+pub(crate) mod process;
 
 use crate::error::{Context, Error, Result};
 use crate::instance::health::{FaultTolerance, HealthProbe, InstanceStatus};
@@ -13,16 +15,18 @@ use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::CONTENT_TYPE;
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use redoubt_access::Engine;
 use redoubt_client::{ReadOnlyVolume, Volume};
-use redoubt_node::{ShardCounters, ShardHandle};
+use redoubt_node::ShardHandle;
 use redoubt_session::Instance;
 use redoubt_session::cluster::Role;
+use redoubt_session::settings::Parameter;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -38,12 +42,14 @@ const HISTOGRAM_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct MetricsServer {
     prometheus: PrometheusHandle,
     listener: TcpListener,
+    directory: PathBuf,
     admin_callbacks: AdminCallbacks,
 }
 
 /// The objects that are queried on each scrape or probe.
 struct MetricSources {
     prometheus: PrometheusHandle,
+    directory: PathBuf,
     volume: Arc<OnceLock<Volume>>,
     read_only_volume: Option<Arc<ReadOnlyVolume>>,
     embedded_shards: Option<Vec<ShardHandle>>,
@@ -58,23 +64,14 @@ impl MetricsServer {
     pub(crate) async fn bind(
         address: &str,
         port_offset: u16,
+        directory: &Path,
         admin_callbacks: AdminCallbacks,
     ) -> Result<MetricsServer> {
-        let mut address: SocketAddr = address
-            .parse()
-            .map_err(|_| format!("redoubt.metrics_address: \"{address}\" is not an address with a port"))?;
-        address.set_port(address.port().saturating_add(port_offset));
+        let address = parse_address(address, port_offset)?;
         let listener =
             TcpListener::bind(address).await.context(format!("could not listen for metrics on {address}"))?;
-        let prometheus = PrometheusBuilder::new()
-            .set_buckets_for_metric(
-                Matcher::Full("redoubt_commit_wait_seconds".into()),
-                &COMMIT_WAIT_BUCKETS_S,
-            )
-            .and_then(PrometheusBuilder::install_recorder)
-            .map_err(|error| Error::Rejected(format!("metrics: {error}")))?;
-        list::register_descriptions();
-        Ok(MetricsServer { prometheus, listener, admin_callbacks })
+        let prometheus = install_recorder()?;
+        Ok(MetricsServer { prometheus, listener, directory: directory.into(), admin_callbacks })
     }
 
     /// Serves requests until the runtime shuts down.
@@ -86,7 +83,7 @@ impl MetricsServer {
         engine: Arc<Engine>,
         instance: Arc<Instance>,
     ) -> NotReadyOnDropGuard {
-        let MetricsServer { prometheus, listener, admin_callbacks } = self;
+        let MetricsServer { prometheus, listener, directory, admin_callbacks } = self;
         let upkeep = prometheus.clone();
         tokio::spawn(async move {
             loop {
@@ -97,6 +94,7 @@ impl MetricsServer {
         let is_stopping = AtomicBool::new(false);
         let sources = Arc::new(MetricSources {
             prometheus,
+            directory,
             volume,
             read_only_volume,
             embedded_shards,
@@ -106,19 +104,7 @@ impl MetricsServer {
             admin_callbacks,
         });
         let served = sources.clone();
-        tokio::spawn(async move {
-            loop {
-                match listener.accept().await {
-                    Ok((stream, _)) => {
-                        tokio::spawn(serve_connection(TokioIo::new(stream), served.clone()));
-                    }
-                    Err(error) => {
-                        tracing::warn!(%error, "a connection for metrics was not accepted");
-                        tokio::time::sleep(Duration::from_millis(100)).await;
-                    }
-                }
-            }
-        });
+        tokio::spawn(serve_requests(listener, Arc::new(move |uri| handle_request(uri, &served))));
         NotReadyOnDropGuard(sources)
     }
 }
@@ -132,13 +118,48 @@ impl Drop for NotReadyOnDropGuard {
     }
 }
 
-async fn serve_connection(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<MetricSources>) {
+/// A function that returns the status and the text of the response to a GET request.
+type RequestHandler = Arc<dyn Fn(&Uri) -> (StatusCode, String) + Send + Sync>;
+
+/// Parses the value of `redoubt.metrics_address`, and adds an offset to its port.
+fn parse_address(text: &str, port_offset: u16) -> Result<SocketAddr> {
+    let mut address: SocketAddr = text
+        .parse()
+        .map_err(|_| format!("redoubt.metrics_address: \"{text}\" is not an address with a port"))?;
+    address.set_port(address.port().saturating_add(port_offset));
+    Ok(address)
+}
+
+fn install_recorder() -> Result<PrometheusHandle> {
+    let prometheus = PrometheusBuilder::new()
+        .set_buckets_for_metric(Matcher::Full("redoubt_commit_wait_seconds".into()), &COMMIT_WAIT_BUCKETS_S)
+        .and_then(PrometheusBuilder::install_recorder)
+        .map_err(|error| Error::Rejected(format!("metrics: {error}")))?;
+    list::register_descriptions();
+    Ok(prometheus)
+}
+
+async fn serve_requests(listener: TcpListener, handler: RequestHandler) {
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                tokio::spawn(serve_connection(TokioIo::new(stream), handler.clone()));
+            }
+            Err(error) => {
+                tracing::warn!(%error, "a connection for metrics was not accepted");
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+}
+
+async fn serve_connection(stream: TokioIo<tokio::net::TcpStream>, handler: RequestHandler) {
     let service = service_fn(move |request| {
-        let sources = sources.clone();
+        let handler = handler.clone();
         let (tell, told) = tokio::sync::oneshot::channel();
         // If a probe had to wait for a thread, the server would be considered dead.
         crate::program::spawn_or_run_inline("redoubt-metrics", move || {
-            drop(tell.send(handle_request(&request, &sources)))
+            drop(tell.send(respond(&request, &handler)))
         });
         told
     });
@@ -149,25 +170,28 @@ async fn serve_connection(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<M
     }
 }
 
-fn handle_request(request: &Request<Incoming>, sources: &MetricSources) -> Response<Full<Bytes>> {
-    let (status, body) = match (request.method(), request.uri().path()) {
-        (&Method::GET, "/metrics") => (StatusCode::OK, sources.render()),
-        (&Method::GET, "/healthz" | "/health") => (StatusCode::OK, "ok\n".to_string()),
-        (&Method::GET, "/readyz" | "/primary" | "/replica")
-            if sources.is_stopping.load(Ordering::Relaxed) =>
-        {
+fn handle_request(uri: &Uri, sources: &MetricSources) -> (StatusCode, String) {
+    match uri.path() {
+        "/metrics" => (StatusCode::OK, sources.render()),
+        "/healthz" | "/health" => (StatusCode::OK, "ok\n".to_string()),
+        "/readyz" | "/primary" | "/replica" if sources.is_stopping.load(Ordering::Relaxed) => {
             (StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_string())
         }
-        (&Method::GET, "/readyz") => sources.respond_to_health_probe(HealthProbe::Ready),
-        (&Method::GET, "/primary") => sources.respond_to_health_probe(HealthProbe::Primary),
-        (&Method::GET, "/replica") => match request.uri().query().map_or(Some(u64::MAX), parse_lag_ms) {
+        "/readyz" => sources.respond_to_health_probe(HealthProbe::Ready),
+        "/primary" => sources.respond_to_health_probe(HealthProbe::Primary),
+        "/replica" => match uri.query().map_or(Some(u64::MAX), parse_lag_ms) {
             Some(max_lag_ms) => sources.respond_to_health_probe(HealthProbe::Replica { max_lag_ms }),
             None => (StatusCode::BAD_REQUEST, "expected lag=MILLISECONDS\n".to_string()),
         },
-        (&Method::GET, _) => {
-            (StatusCode::NOT_FOUND, "/metrics, /healthz, /readyz, /primary, /replica\n".to_string())
-        }
-        _ => (StatusCode::METHOD_NOT_ALLOWED, "GET only\n".to_string()),
+        _ => (StatusCode::NOT_FOUND, "/metrics, /healthz, /readyz, /primary, /replica\n".to_string()),
+    }
+}
+
+fn respond(request: &Request<Incoming>, handler: &RequestHandler) -> Response<Full<Bytes>> {
+    let (status, body) = if request.method() == Method::GET {
+        handler(request.uri())
+    } else {
+        (StatusCode::METHOD_NOT_ALLOWED, "GET only\n".to_string())
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
@@ -193,7 +217,22 @@ impl MetricSources {
         (if answer.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text + "\n")
     }
 
+    /// Records the use of what can run out, the limits, and the age of the transactions that hold back VACUUM.
+    fn record_resources(&self) {
+        process::record_disk_and_memory(&self.directory);
+        let settings = self.instance.settings();
+        gauge!("redoubt_memory_limit_bytes").set(settings.int(Parameter::MemoryLimit) as f64 * 1024.0);
+        gauge!("redoubt_oldest_transaction_seconds").set(self.instance.oldest_transaction_age());
+        if self.volume.get().is_some() {
+            let prepared = self.instance.oldest_prepared_transaction_age();
+            gauge!("redoubt_oldest_prepared_transaction_seconds").set(prepared);
+            let slots_limit_mb = settings.int(Parameter::MaxSlotWalKeepSize) as f64;
+            gauge!("redoubt_slots_limit_bytes").set((slots_limit_mb * 1024.0 * 1024.0).max(-1.0));
+        }
+    }
+
     fn render(&self) -> String {
+        self.record_resources();
         gauge!("redoubt_sessions").set(self.instance.session_count() as f64);
         gauge!("redoubt_unresolved_damage").set(super::damage::unresolved_damage().len() as f64);
         gauge!("redoubt_differing_pages").set(super::damage::differing_pages().min_count() as f64);
@@ -206,16 +245,7 @@ impl MetricSources {
         counter!("redoubt_file_cache_hits_total").absolute(pool.file_cache_hits);
         gauge!("redoubt_file_cache_pages").set(pool.file_cache_pages as f64);
         if let Some(shards) = &self.embedded_shards {
-            let nodes: ShardCounters = shards.iter().map(ShardHandle::counters).sum();
-            counter!("redoubt_log_writes_total").absolute(nodes.log_writes);
-            gauge!("redoubt_log_chunks").set(nodes.chunks_in_use as f64);
-            counter!("redoubt_records_applied_total").absolute(nodes.records_applied);
-            counter!("redoubt_images_written_total").absolute(nodes.images_written);
-            counter!("redoubt_deltas_written_total").absolute(nodes.deltas_written);
-            counter!("redoubt_page_jobs_stolen_total").absolute(nodes.page_jobs_stolen);
-            counter!("redoubt_images_scrubbed_total").absolute(nodes.images_scrubbed);
-            counter!("redoubt_damage_found_total").absolute(nodes.damage_found_count);
-            counter!("redoubt_damage_repaired_total").absolute(nodes.damage_repaired);
+            node::record_counters(shards);
         }
         if let Some(own) = self.instance.cluster().map(|cluster| cluster.status().local_member) {
             gauge!("redoubt_is_writer").set(u8::from(own.role == Role::Writer));

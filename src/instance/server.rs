@@ -120,9 +120,12 @@ impl BoundServer {
             runtime.block_on(async { web::WebPorts::bind(&mut listeners, &settings, metrics_offset) })?;
         let metrics = match settings.text(Parameter::MetricsAddress) {
             "" => None,
-            address => {
-                Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, admin_callbacks))?)
-            }
+            address => Some(runtime.block_on(MetricsServer::bind(
+                address,
+                metrics_offset,
+                &start.directory,
+                admin_callbacks,
+            ))?),
         };
         metadata_watch::start(&start.directory)?;
         super::damage::start_damage_recording(&start.directory)?;

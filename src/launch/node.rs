@@ -1,6 +1,7 @@
 //! `redoubt node`: runs one storage node in its own process.
 
 use crate::admin::upgrade;
+use crate::cluster::MAX_INSTANCES;
 use crate::datadir::control::ControlSocket;
 use crate::datadir::joining::{JoinOptions, MemberKind};
 use crate::datadir::last_start::LastStart;
@@ -8,6 +9,7 @@ use crate::datadir::members::{Cluster, MemberLock};
 use crate::datadir::shared_config::{ConfigSyncLevel, SharedConfig};
 use crate::datadir::{directory, permissions, settings};
 use crate::error::{Context, Result};
+use crate::instance::metrics;
 use crate::instance::node::{RunningNode, start};
 use crate::instance::reports::NodeStatus;
 use crate::{program, signals};
@@ -58,6 +60,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     shared.differences_from_replica()?.iter().for_each(|difference| tracing::warn!("{difference}"));
     let settings = settings::load_for_node(&options.directory, &options.settings)?;
     let (device, member) = (settings::choose_io_method(&settings)?, MemberName::Node(entry.node_id()));
+    // On one machine all members read the same setting, and the nodes' ports follow those of the instances.
+    let port_offset = if cluster.machine.is_some() { 0 } else { id.saturating_add(MAX_INSTANCES - 1) };
+    let metrics_address = metrics::node::address(&settings, port_offset)?;
     let home = cluster.member_dir(member);
     let _lock = MemberLock::acquire_exclusive(&home, member)?;
     // During a rolling upgrade, older members still read the shared directory. The supervisor is replaced last, and
@@ -72,6 +77,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         })?;
     if cluster.machine.is_some() {
         LastStart::record_storage_node_options(&options.directory, options.listen, &options.settings);
+    }
+    // A port that is taken must not cost the volume a copy.
+    if let Some(address) = metrics_address
+        && let Err(error) = metrics::node::serve(address, home.join("data"), shards.handles().to_vec())
+    {
+        tracing::warn!(%error, "this storage node serves no metrics");
     }
     let (shown, chosen, id, zone) = (shards.handles().to_vec(), device.clone(), entry.id, entry.zone);
     let _control =

@@ -48,7 +48,7 @@ use std::time::{Duration, Instant};
 
 /// The number of ports per test cluster: those that the cluster listens on, those that tests use for endpoints and
 /// metrics, and one that is bound to reserve the range.
-const PORTS_PER_CLUSTER: u16 = 40;
+const PORTS_PER_CLUSTER: u16 = 60;
 
 /// A lock that lets one test run alone. Tests hold this lock for reading. The three-machine test with etcd holds it for
 /// writing, to have all CPUs to itself.

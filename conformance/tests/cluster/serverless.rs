@@ -67,7 +67,7 @@ fn readers_are_added_for_connections_and_removed_without_closing_any() {
 
 #[test]
 fn the_buffer_pool_grows_with_the_load_and_shrinks_again() {
-    let port = unused_port();
+    let port = redoubt_conformance::unused_metrics_port();
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let cluster = Cluster::start(
         0,

@@ -20,7 +20,7 @@ fn start(disk: &TestFileSystem, notice_s: u32, mode: &[&str]) -> Server {
 }
 
 fn check_writes_fail_and_resume(disk: &TestFileSystem, mode: &[&str]) {
-    let probed = unused_port();
+    let probed = redoubt_conformance::unused_metrics_port();
     let server =
         start(disk, 1, &[mode, &[&format!("-credoubt.metrics_address=127.0.0.1:{probed}")]].concat());
     let readiness = || {

@@ -7,6 +7,7 @@ mod data_api;
 mod insights;
 mod ldap;
 mod logins;
+mod metrics;
 mod throttle;
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};

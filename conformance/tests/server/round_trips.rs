@@ -65,7 +65,7 @@ fn cost_limits() -> CostLimits {
 }
 
 fn start_with_metrics(dir: &Path, role: &[&str]) -> (Server, u16) {
-    let port = unused_port();
+    let port = redoubt_conformance::unused_metrics_port();
     let settings = format!(
         "shared_buffers=128MB autovacuum=off redoubt.prewarm=off redoubt.file_cache_size=0 redoubt.column_cache=0 \
          redoubt.storage_pushdown=off redoubt.metrics_address=127.0.0.1:{port}"

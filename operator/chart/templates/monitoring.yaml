@@ -8,7 +8,7 @@ metadata:
 spec:
   namespaceSelector: {{ with .Values.watchNamespace }}{ matchNames: [{{ quote . }}] }{{ else }}{ any: true }{{ end }}
   selector:
-    matchLabels: { redoubt.dev/member: instance }
+    matchExpressions: [{ key: redoubt.dev/member, operator: In, values: [instance, node] }]
   podMetricsEndpoints:
     - port: metrics
       relabelings:

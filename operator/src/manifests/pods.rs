@@ -119,6 +119,8 @@ impl Manifests<'_> {
     pub(super) fn node_pod(&self, zone: usize) -> Value {
         let mut node = self.member_pod(MemberKind::Node, &["node", "-D", DATA_DIRECTORY]);
         node.add_option("zone", self.record.spec.zone_letters().get(zone));
+        node.add_arguments(["-credoubt.metrics_address=0.0.0.0:9187"]);
+        node.container["ports"] = json!([{ "name": "metrics", "containerPort": 9187 }]);
         node.pod_json["readinessGates"] = json!([{ "conditionType": CAUGHT_UP_GATE }]);
         if let Some(name) = self.record.zones.get(zone) {
             node.pod_json["nodeSelector"][TOPOLOGY_ZONE_LABEL] = json!(name);

@@ -1,6 +1,7 @@
 //! Turns each sample of session activity into one second of the console's history.
 
 use crate::datadir::topology::Topology;
+use crate::instance::metrics::process::resident_kb;
 use redoubt_buffer::{BufferPool, PoolStats};
 use redoubt_client::ThrottleCause;
 use redoubt_console::history::{
@@ -139,11 +140,6 @@ impl MetricsReader {
         }
         measures
     }
-}
-
-fn resident_kb() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()
 }
 
 struct LoadHistoryRecorder {

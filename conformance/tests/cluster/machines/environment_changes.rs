@@ -16,8 +16,9 @@ fn start_etcd_and_members(site: &mut LoopbackCluster) -> impl Fn(bool) + use<> {
     let token = site.run(&format!("cluster init --copies 1 --segment-pages 1024 --metadata {url}"));
     site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
     let port = unused_port();
+    site.start("n1");
     site.extra_arguments = format!("-credoubt.metrics_address={}", loopback_address(port));
-    site.start("n1 i1");
+    site.start("i1");
     site.extra_arguments.clear();
     site.run_sql("CREATE TABLE IF NOT EXISTS t ()");
     move |is_writable| {

@@ -2,7 +2,7 @@
 
 use super::Shell;
 use redoubt_conformance::members::{self, MemberProcess};
-use redoubt_conformance::{Server, read_metrics, unused_port};
+use redoubt_conformance::{Server, read_metrics, unused_metrics_port};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ const OPTIONS_WITH_ROUTER: &str =
 
 #[test]
 fn a_lost_page_is_reported_until_it_is_resolved() {
-    let (shell, port) = (Shell::new(), unused_port());
+    let (shell, port) = (Shell::new(), unused_metrics_port());
     let options = format!(
         "--copies=1 -cshared_buffers=32MB -credoubt.shards=1 -credoubt.log_size=128MB -credoubt.log_lazy_size=16MB \
          -credoubt.file_cache_size=0 -credoubt.prewarm=off -cautovacuum=off -credoubt.metrics_address=127.0.0.1:{port}"

@@ -7,8 +7,9 @@ use crate::activity::{Activity, ActivityState, SharedActivity};
 use crate::history::LatencyHistogram;
 use parking_lot::MutexGuard;
 use redoubt_buffer::{Usage, UsageCounter};
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, timestamp};
 use rustc_hash::FxHashMap;
+use std::time::Duration;
 
 /// A group of counters that are reset together.
 #[derive(Clone, Copy, Default)]
@@ -94,6 +95,24 @@ impl Instance {
             .count()
     }
 
+    /// Returns the age of the oldest open transaction, or zero if there is none. Autovacuum and WAL senders are left
+    /// out, since it is normal for their commands to run for hours.
+    pub fn oldest_transaction_age(&self) -> Duration {
+        let sessions = self.sessions.lock();
+        let starts_us = sessions.values().filter_map(|session| {
+            let row = session.activity.lock();
+            let is_counted = !row.is_background && row.wal_sender_progress.is_none();
+            (is_counted && row.transaction_start_us != 0).then_some(row.transaction_start_us)
+        });
+        starts_us.min().map_or(Duration::ZERO, time_since)
+    }
+
+    /// Returns the time since the oldest prepared transaction was prepared, or zero if there is none.
+    pub fn oldest_prepared_transaction_age(&self) -> Duration {
+        let prepared = self.shared.engine.txns().prepared_transactions();
+        prepared.first().map_or(Duration::ZERO, |oldest| time_since(oldest.prepared_us))
+    }
+
     /// Returns a session's activity and handle, after updating its totals up to its last message.
     pub(crate) fn refreshed_session_activity(&self, pid: i32) -> Option<(Activity, SessionHandle)> {
         drop(self.lock_cumulative_statistics());
@@ -128,4 +147,8 @@ impl Instance {
         all.sort_unstable_by_key(|(pid, _)| *pid);
         all
     }
+}
+
+fn time_since(then_us: i64) -> Duration {
+    Duration::from_micros(timestamp::now_us().saturating_sub(then_us).max(0).cast_unsigned())
 }
