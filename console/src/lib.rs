@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router, middleware};
 use redoubt_wire::{ClientInfo, ConnectionHost};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
@@ -27,12 +27,17 @@ pub const UNAVAILABLE_RESPONSE: &str = "HTTP/1.1 503 Service Unavailable\r\nconn
 const MAX_REQUEST_BYTES: usize = 8 << 10;
 /// The maximum number of concurrent requests. Each uses a thread and a connection slot.
 const MAX_SESSIONS: usize = 4;
+/// The maximum number of concurrent operations. They are limited apart from sessions, so that operations that wait for
+/// hung nodes do not keep an operator from seeing and ending sessions.
+const MAX_OPERATIONS: usize = 8;
 
 const STATIC_FILES: &[(&str, &str, &str)] = &[
     ("/", "text/html", include_str!("../web/index.html")),
     ("/console.css", "text/css", include_str!("../web/console.css")),
     ("/console.js", "text/javascript", include_str!("../web/console.js")),
     ("/elements.js", "text/javascript", include_str!("../web/elements.js")),
+    ("/view.js", "text/javascript", include_str!("../web/view.js")),
+    ("/backups.js", "text/javascript", include_str!("../web/backups.js")),
     ("/units.js", "text/javascript", include_str!("../web/units.js")),
     ("/charts.js", "text/javascript", include_str!("../web/charts.js")),
     ("/load.js", "text/javascript", include_str!("../web/load.js")),
@@ -68,7 +73,21 @@ pub enum Operation {
     Clone {
         /// The clone's data directory.
         directory: String,
+        /// The point in time that is cloned, or `None` for the present.
+        target: Option<CloneTarget>,
     },
+}
+
+/// A past point in time from which a clone is made.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CloneTarget {
+    /// A time with its offset from UTC.
+    Time(String),
+    /// The name of a snapshot.
+    Snapshot(String),
+    /// The name of a restore point.
+    RestorePoint(String),
 }
 
 type OperationHandler = dyn Fn(&Operation) -> Result<Value, String> + Send + Sync;
@@ -86,6 +105,7 @@ struct Console {
     operation_handler: Box<OperationHandler>,
     logins: logins::Logins,
     session_permits: Arc<Semaphore>,
+    operation_permits: Arc<Semaphore>,
 }
 
 /// Returns the HTTP routes of one instance's console. `operate` carries out cluster operations, and may block.
@@ -104,6 +124,7 @@ pub fn routes(
         operation_handler: Box::new(operate),
         logins: logins::Logins::default(),
         session_permits: Semaphore::new(MAX_SESSIONS).into(),
+        operation_permits: Semaphore::new(MAX_OPERATIONS).into(),
     };
     routes
         .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
@@ -120,15 +141,17 @@ async fn handle_request(
     let turn = console.session_permits.clone().acquire_owned().await;
     let asked = console.clone();
     let answered = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
         let ticket =
             headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        (asked.handle(&visitor, ticket.unwrap_or_default(), request), turn)
+        asked.handle(&visitor, ticket.unwrap_or_default(), request)
     });
-    let (answer, turn) = answered.await.map_err(|_| unavailable_error())?;
+    let answer = answered.await.map_err(|_| unavailable_error())?;
     let operation = match answer? {
         RequestOutcome::Done(value) => return Ok(Json(value)),
         RequestOutcome::OperationAuthorized(operation) => operation,
     };
+    let turn = console.operation_permits.clone().acquire_owned().await;
     // The operation gets its own thread: a stopping server waits for its runtime's blocking tasks, and a failover waits
     // for this server to stop.
     let (done, outcome) = oneshot::channel();

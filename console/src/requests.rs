@@ -16,6 +16,8 @@ const SESSION_SETTINGS: &[(&str, &str)] = &[
     ("application_name", "console"),
     ("search_path", "pg_catalog"),
     ("statement_timeout", "10s"),
+    // Times that identify a session or a statement go to the browser and back as text.
+    ("DateStyle", "ISO"),
     ("redoubt.executor", "row"),
 ];
 
@@ -39,29 +41,48 @@ const VIEWER_PRIVILEGES_SQL: &str = "
 const LIST_DATABASES_SQL: &str = "
     SELECT datname AS name FROM pg_database WHERE datallowconn AND has_database_privilege(oid, 'CONNECT') ORDER BY 1";
 
+/// The query for the largest tables. A partitioned table has the sum of its partitions.
 const TABLE_SIZES_SQL: &str = "
-    SELECT nspname AS schema, relname AS name, nullif(reltuples, -1) AS rows, pg_table_size(c.oid) AS table_bytes,
-        pg_indexes_size(c.oid) AS index_bytes, pg_total_relation_size(c.oid) AS bytes
-    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'm') AND nspname !~ '^(pg_|information_schema$)'
+    SELECT nspname AS schema, relname AS name, partitions, rows, table_bytes, index_bytes, bytes
+    FROM (SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) AS root,
+            count(*) FILTER (WHERE relispartition AND relkind <> 'p') AS partitions,
+            sum(nullif(reltuples, -1)::float8) FILTER (WHERE relkind <> 'p') AS rows,
+            sum(pg_table_size(c.oid)) AS table_bytes, sum(pg_indexes_size(c.oid)) AS index_bytes,
+            sum(pg_total_relation_size(c.oid)) AS bytes
+        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        WHERE relkind IN ('r', 'm', 'p') AND nspname !~ '^(pg_|information_schema$)' GROUP BY 1) sizes
+    JOIN pg_class c ON c.oid = root JOIN pg_namespace n ON n.oid = relnamespace
     ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
 
+/// The query for the largest indexes. A partitioned index has the sum of its partitions.
 const INDEX_SIZES_SQL: &str = "
-    SELECT schemaname AS schema, indexrelname AS name, relname AS table, idx_scan AS scans,
-        pg_relation_size(indexrelid) AS bytes
-    FROM pg_stat_user_indexes WHERE schemaname !~ '^pg_' ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
+    SELECT nspname AS schema, c.relname AS name, t.relname AS table, partitions, scans, bytes
+    FROM (SELECT coalesce(pg_partition_root(indexrelid)::oid, indexrelid) AS root,
+            count(pg_partition_root(indexrelid)) AS partitions, sum(idx_scan) AS scans,
+            sum(pg_relation_size(indexrelid)) AS bytes
+        FROM pg_stat_user_indexes WHERE schemaname !~ '^pg_' GROUP BY 1) sizes
+    JOIN pg_class c ON c.oid = root JOIN pg_namespace n ON n.oid = c.relnamespace
+    JOIN pg_index ON indexrelid = root JOIN pg_class t ON t.oid = indrelid
+    ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
 
+/// The query for this instance's sessions. Every role may see who blocks whom, even if it may not see wait events.
 const LIST_SESSIONS_SQL: &str = "
     SELECT pid, usename AS role, datname AS database, application_name, state, query, query_start::text,
+        backend_start::text, backend_start IS NULL AS is_hidden, session_bytes,
         wait_event_type || ':' || wait_event AS wait, extract(epoch FROM now() - xact_start) AS transaction_s,
-        CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS blockers, session_bytes
+        CASE WHEN wait_event_type = 'Lock' OR (backend_start IS NULL AND pid IN (SELECT pid FROM pg_locks WHERE NOT granted))
+            THEN pg_blocking_pids(pid) ELSE '{}' END AS blockers
     FROM pg_stat_activity LEFT JOIN redoubt_session_memory() USING (pid)
     WHERE pid <> pg_backend_pid() AND usesysid IS NOT NULL ORDER BY xact_start, pid";
 
 /// The query that cancels a statement. It matches on `query_start` because the session may have started another
 /// statement while the user was confirming.
-const CANCEL_STATEMENT_SQL: &str =
-    "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND query_start = $2";
+const CANCEL_STATEMENT_SQL: &str = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND query_start = $2 AND state = 'active'";
+
+/// The query that terminates a session, and waits for its end. It returns no row if the session had already ended. It
+/// matches on `backend_start` because another session may have got the process ID.
+const TERMINATE_SESSION_SQL: &str = "
+    SELECT pg_terminate_backend(pid, 5000) AS has_ended FROM pg_stat_activity WHERE pid = $1 AND backend_start = $2";
 
 #[derive(Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -101,6 +122,7 @@ pub(crate) enum ApiRequest {
     },
     Terminate {
         pid: i32,
+        backend_start: String,
     },
     #[serde(untagged)]
     Operate(Operation),
@@ -166,8 +188,8 @@ impl Console {
             ApiRequest::Cancel { pid, query_start } => {
                 query_json(&mut session(None)?, CANCEL_STATEMENT_SQL, &[pid.to_string(), query_start])
             }
-            ApiRequest::Terminate { pid } => {
-                query_json(&mut session(None)?, "SELECT pg_terminate_backend($1)", &[pid.to_string()])
+            ApiRequest::Terminate { pid, backend_start } => {
+                query_json(&mut session(None)?, TERMINATE_SESSION_SQL, &[pid.to_string(), backend_start])
             }
             ApiRequest::Operate(operation) => {
                 let about = query_session_info(&mut session(None)?)?;

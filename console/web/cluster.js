@@ -1,9 +1,7 @@
-// The pages Cluster and Backups, from the JSON of `redoubt ctl`.
-import { ask, button, chip, code, counted, dialog, element, empty, section, table, tile } from './elements.js';
-import { bytes, lsn } from './units.js';
+// The page Cluster and its tiles, from the JSON of `redoubt ctl status`.
+import { button, chip, code, counted, dialog, empty, forbidden, perform, section, table, tile } from './elements.js';
+import { archivedS, lsn, moment } from './units.js';
 
-const forbidden = title => [section(title, empty('This page is for members of pg_monitor.'))];
-const field = (label, name) => element('label', {}, label, element('input', { name, required: true }));
 const toneOf = spare => spare >= 2 ? 'good' : spare === 1 ? 'warn' : 'bad';
 
 // A server without a router lists no instances.
@@ -15,6 +13,7 @@ const isUp = (status, segment) => segment.ready && !status.nodes.some(node => no
 function storageTile(status) {
   if (status.damage.length) return tile('#cluster', 'Storage', 'bad', 'Damaged', status.damage[0].problem);
   if (!status.writer) return tile('#cluster', 'Storage', 'warn', 'Unknown', 'The writer does not answer');
+  if (status.writer.disk_full) return tile('#cluster', 'Storage', 'bad', 'Disk full', 'Writes fail');
   const spare = status.writer.tolerates.writes;
   const { copies, copies_missing: missing } = status.writer;
   const note = spare < 0 ? 'Writes wait for nodes' : `Writes survive ${counted(spare, 'more failure')}`;
@@ -27,17 +26,21 @@ function archiveTile(about, archiver) {
   if (!archiver) return tile('#backups', 'Archive', 'warn', 'Unknown', 'The archiver does not answer');
   if (archiver.error) return tile('#backups', 'Archive', 'bad', 'Failing', archiver.error);
   if (archiver.warnings.length) return tile('#backups', 'Archive', 'bad', 'In doubt', archiver.warnings[0]);
+  if (archiver.retention_cut) return tile('#backups', 'Archive', 'warn', 'Short of space', 'Backups expire before their time');
   return tile('#backups', 'Archive', 'good', 'Running',
-    `${archiver.lag_ms} ms behind; ${archiver.proven ? `proven ${archiver.proven.time.slice(0, 16)} UTC` : 'not proven yet'}`);
+    `${archiver.lag_ms} ms behind; ${archiver.proven ? `proven ${moment(archivedS(archiver.proven.time), 60)}` : 'not proven yet'}`);
 }
 
-export function clusterTiles({ about, status }) {
-  if (!status) return [];
-  const { writer, reader = [] } = Object.groupBy(instancesOf(status), instance => instance.role);
+export function clusterTiles(about, { value: status, error }) {
+  if (!about.may_monitor) return [];
+  const unknown = (href, title) => tile(href, title, 'warn', 'Unknown', error?.message ?? 'No current answer');
+  if (!status) return [unknown('#cluster', 'Storage'), unknown('#cluster', 'Instances'), unknown('#backups', 'Archive')];
+  const { writer } = status;
+  const { reader = [] } = Object.groupBy(instancesOf(status), instance => instance.role);
   const lag = reader.length ? `, lag ${(Math.max(...reader.map(one => one.lag_us)) / 1000).toFixed(1)} ms` : '';
   return [
     storageTile(status),
-    tile('#cluster', 'Instances', writer ? 'good' : 'bad', writer ? 'Writer up' : 'No writer', counted(reader.length, 'reader') + lag),
+    tile('#cluster', 'Instances', writer ? 'good' : 'bad', writer ? 'Writer up' : 'No writer answers', counted(reader.length, 'reader') + lag),
     archiveTile(about, status.writer?.archiver),
   ];
 }
@@ -50,14 +53,15 @@ function segmentChip(status, group, segment) {
 }
 
 function failOver(to) {
-  // The writer that steps down starts again, and its console with it.
-  const cutOff = error => error.status ? Promise.reject(error) : 'The old writer is starting again. Log in to see the roles.';
+  const ifCutOff = `The answer was lost, as happens when this console's instance steps down. Look at Cluster to see whether instance-${to} is the writer.`;
   dialog(`Make instance-${to} the writer?`, 'Transactions that do not end in time are rolled back.', () =>
-    ask('failover', { to }).then(() => `instance-${to} is the writer.`, cutOff));
+    perform('failover', { to }, ifCutOff).then(() => `instance-${to} is the writer.`));
 }
 
-export function clusterPage({ about, status }) {
-  if (!status) return forbidden('Cluster');
+export async function clusterPage({ about, statusRequest }) {
+  if (!about.may_monitor) return forbidden('Cluster');
+  const { value: status, error } = await statusRequest;
+  if (error) throw error;
   const groups = status.writer?.groups ?? [];
   const zones = [...new Set(groups.flatMap(group => group.segments.map(segment => segment.zone)))].sort();
   const inZone = zone => group => group.segments.filter(one => one.zone === zone).map(one => segmentChip(status, group, one));
@@ -79,45 +83,20 @@ export function clusterPage({ about, status }) {
       'Writes survive': survives('writes'),
       'Data survives': survives('data'),
     })),
-    section('Repairs', table(groups.filter(group => group.change), 'No segment is being replaced.', {
+    section('Repairs', table(groups.filter(group => group.change), status.writer ? 'No segment is being replaced.' : 'The writer does not answer.', {
       'Group': group => group.pg,
       'From node': group => part(group, 'leaving')?.node,
       'To node': group => part(group, 'joining')?.node,
       'Step': group => group.change.step,
       'Complete up to': group => `${lsn(part(group, 'joining')?.scl ?? 0)} of ${lsn(group.change.join_point)}`,
     })),
-    section('Instances', table(instancesOf(status), 'None is running.', {
+    section('Instances', table(instancesOf(status), 'None answers.', {
       'Name': row => row.id ? `instance-${row.id}` : 'this server',
       'Role': row => chip(row.role === 'writer' ? 'good' : '', row.role),
       'Port': row => row.port,
       'Lag': row => row.role === 'reader' && `${(row.lag_us / 1000).toFixed(1)} ms`,
       'Connections': row => row.connections,
       '': row => about.may_operate && row.role === 'reader' && button('Fail over', () => failOver(row.id)),
-    })),
-  ];
-}
-
-const snapshot = () => dialog('Take a snapshot?', field('Name', 'name'), async form =>
-  `The snapshot is at LSN ${(await ask('snapshot', form)).lsn}.`);
-const clone = () => dialog('Clone the cluster as it is now?', field('New directory on the server', 'directory'), async form =>
-  `The clone is ready: redoubt start -D ${(await ask('clone', form)).directory} -p PORT`);
-
-export async function backupsPage({ about, status }) {
-  if (!status) return forbidden('Backups');
-  if (!about.archives) return [section('Backups', empty('Backups, snapshots and clones need archive_mode = on.'))];
-  const list = await ask('backups');
-  const moment = { 'Time': row => row.at?.time, 'LSN': row => row.at?.lsn, 'Size': row => bytes(row.bytes) };
-  return [
-    section('Restorable', [
-      table(list.windows, 'Nothing yet: there is no complete base backup.', { From: row => row.from.time, To: row => row.to.time }),
-      empty([`${bytes(list.bytes)} in `, code(list.location)]),
-    ], about.may_operate && button('Clone', clone)),
-    section('Proven by a drill', [
-      table([list.archiver?.proven].filter(Boolean), 'Nothing yet: run redoubt ctl backup drill.', { Time: at => at.time, LSN: at => at.lsn }),
-      ...[list.warning, ...list.archiver?.warnings ?? []].filter(Boolean).map(warning => empty(warning)),
-    ]),
-    section('Snapshots', table(list.snapshots, 'There are none.', { Name: row => row.name, ...moment }),
-      about.may_operate && button('Take snapshot', snapshot)),
-    section('Base backups', table(list.base_backups, 'There are none.', moment)),
+    }, row => row.id)),
   ];
 }

@@ -1,11 +1,13 @@
 // The page Load: the history of a period.
 import { lineChart, painted, releaseRemovedCharts, stackedChart, swatch } from './charts.js';
-import { ask, askSeldom, button, choices, code, counted, dialog, element, empty, formatted, numeric, section, sortable, table } from './elements.js';
+import { ask, askSeldom, button, choices, code, counted, dialog, element, empty, formatted, notice, numeric, section, sortable, table } from './elements.js';
 import { eventsOfPeriod, eventsSection } from './events.js';
-import { bytes, clock, count, day, milliseconds, moment, percent } from './units.js';
+import { bytes, clock, count, day, milliseconds, moment, percent, zone } from './units.js';
+import { choose, chosen, chosenOf } from './view.js';
 
 const WINDOWS_S = { '1 min': 60, '5 min': 300, '1 hour': 3600, '6 hours': 21600, '1 day': 86400, '7 days': 604800 };
 const DIMENSIONS = { Wait: 'wait', Statement: 'statement', Role: 'role', Application: 'application', Client: 'client', Instance: 'instance' };
+const ORDERS = ['load', 'calls', 'total_time', 'mean_time', 'rows_per_call'];
 const CHARTS = {
   commits_per_s: ['Commits per second', count],
   connections: ['Connections', count],
@@ -42,25 +44,28 @@ const WAIT_COLOURS = {
 const waitColour = wait => WAIT_COLOURS[wait] ?? WAIT_COLOURS[wait.split(':')[0]] ?? GREY;
 const instanceColour = name => PALETTE[(Number(name.match(/\d+$/) ?? 1) - 1) % PALETTE.length] ?? GREY;
 
-// The first period ends now; each further one was dragged over in the one before.
-let periods = [{ window_s: 300 }];
-let by = 'wait';
-let sort = 'load';
-let search = '';
 let searchTimer;
 let lastColours = new Map();
 
+// The periods that were dragged over, each within the one before. The URL has them as `from-to_from-to`, in seconds.
+const chosenZooms = () => chosen('zoom')?.match(/\d{1,12}-\d{1,12}/g) ?? [];
+
+function chosenPeriod() {
+  const [from_s, to_s] = chosenZooms().at(-1)?.split('-').map(Number) ?? [];
+  return to_s > from_s ? { window_s: to_s - from_s, to_s } : { window_s: chosenOf('window', Object.values(WINDOWS_S), 300) };
+}
+
 // Opens this page at the time of an event.
 export function showLoad(from_s, to_s) {
-  periods = [periods[0], { window_s: Math.ceil(to_s - from_s) + 2 * AROUND_EVENT_S, to_s: Math.ceil(to_s) + AROUND_EVENT_S }];
+  choose({ zoom: `${Math.floor(from_s) - AROUND_EVENT_S}-${Math.ceil(to_s) + AROUND_EVENT_S}` });
   location.hash = '#load';
 }
 
 // A layer keeps its colour for as long as it is shown.
-function coloured(layers) {
+function coloured(layers, by) {
   const free = PALETTE.filter(colour => !layers.some(({ name }) => lastColours.get(name) === colour));
-  const choose = { wait: waitColour, instance: instanceColour }[by] ?? (name => lastColours.get(name) ?? free.shift());
-  lastColours = new Map(layers.map(({ name }) => [name, name == null ? GREY : choose(name)]));
+  const colourOf = { wait: waitColour, instance: instanceColour }[by] ?? (name => lastColours.get(name) ?? free.shift());
+  lastColours = new Map(layers.map(({ name }) => [name, name == null ? GREY : colourOf(name)]));
   return layers.map(({ name, samples }) => ({ samples, colour: lastColours.get(name), label: (name ?? 'Others') || '(no name)' }));
 }
 
@@ -93,22 +98,23 @@ async function showPlans({ query, usesysid, datid, query_id, plans }, bar_s) {
 
 function searchField(refresh) {
   function oninput({ target }) {
-    search = target.value;
+    choose({ search: target.value });
     clearTimeout(searchTimer);
     searchTimer = setTimeout(refresh, TYPING_MS);
   }
   const label = 'Search statements';
-  return element('input', { id: 'search', type: 'search', placeholder: label, ariaLabel: label, maxLength: 200, value: search, oninput });
+  return element('input', { id: 'search', type: 'search', placeholder: label, ariaLabel: label, maxLength: 200, value: chosen('search') ?? '', oninput });
 }
 
 // The server sorts and searches, since it sends only the first statements.
-function statementsSection({ statements, from_s, to_s, bar_s }, asked, refresh) {
+function statementsSection({ statements, charts, from_s, to_s, bar_s }, asked, refresh) {
   const figure = (order, show) => sortable(numeric(show), order === asked.sort, () => {
-    sort = order;
+    choose({ sort: order });
     refresh();
   });
   const mostSamples = Math.max(...statements.map(row => row.samples));
-  const ifNone = asked.search.trim() ? 'No statement of this period matches.' : 'No statement ran in this period.';
+  const none = charts ? 'No statement' : 'No statement that you may see';
+  const ifNone = asked.search.trim() ? `${none} of this period matches.` : `${none} was recorded in this period.`;
   return section('Top SQL', table(statements, ifNone, {
     'Load by wait': row => waitBar(row.waits, mostSamples),
     'Sessions': figure('load', row => (row.samples / (to_s - from_s)).toFixed(2)),
@@ -120,34 +126,38 @@ function statementsSection({ statements, from_s, to_s, bar_s }, asked, refresh) 
     'Role': row => row.role,
     'Database': row => row.database,
     '': row => Object.keys(row.plans).length > 0 && button('Plan', () => showPlans(row, bar_s)),
-  }), searchField(refresh));
+  }, row => [row.usesysid, row.datid, row.query_id]), searchField(refresh));
 }
 
 export async function loadPage({ about, refresh }) {
-  const show = (newPeriods, newBy = by) => {
-    [periods, by] = [newPeriods, newBy];
+  const show = view => {
+    choose(view);
     refresh();
   };
-  const asked = { ...periods.at(-1), by, sort, search };
+  const zooms = chosenZooms();
+  const by = chosenOf('by', Object.values(DIMENSIONS), 'wait');
+  const asked = { ...chosenPeriod(), by, sort: chosenOf('sort', ORDERS, 'load'), search: chosen('search') ?? '' };
   const { window_s } = asked;
   const fresh_s = window_s < 3600 ? 0 : Math.min(60, window_s / 360);
   const load = await askSeldom(fresh_s, 'load', asked);
   const { from_s, to_s, bar_s } = load;
-  const events = about.may_monitor ? await eventsOfPeriod(fresh_s, from_s, asked.to_s && to_s) : [];
-  const marks_s = events.filter(event => event.kind === 'failover' || event.level !== 'info').map(event => event.first_ms / 1000);
-  const period = { ...load, marks_s, narrow: (left_s, right_s) => show([...periods, { window_s: right_s - left_s, to_s: right_s }]) };
+  const happened = about.may_monitor ? await eventsOfPeriod(fresh_s, from_s, asked.to_s && to_s) : { events: [] };
+  const marks_s = happened.events.filter(event => event.kind === 'failover' || event.level !== 'info').map(event => event.first_ms / 1000);
+  const period = { ...load, marks_s, narrow: (left_s, right_s) => show({ zoom: [...zooms, `${left_s}-${right_s}`].join('_') }) };
   const width = document.getElementById('page').clientWidth - 40;
-  const isNarrowed = periods.length > 1;
+  const isNarrowed = zooms.length > 0;
+  const end = day(from_s) === day(to_s) ? `${clock(to_s, bar_s)} ${zone(to_s)}` : moment(to_s, bar_s);
+  const hidden = 'This page shows only the load of your own roles. Members of pg_read_all_stats see that of all roles.';
   releaseRemovedCharts();
   return [
     element('div.toolbar', {},
-      element('h2', {}, `${moment(from_s, bar_s)} to ${(day(from_s) === day(to_s) ? clock : moment)(to_s, bar_s)}`),
-      isNarrowed ? button('Zoom out', () => show(periods.slice(0, -1))) : element('small', {}, 'Drag over a chart to narrow the period.'),
-      choices('Period', WINDOWS_S, !isNarrowed && window_s, chosen_s => show([{ window_s: chosen_s }]))),
-    section('Active sessions', stackedChart(period, coloured(load.layers), load.cores, width),
-      choices('Divide by', DIMENSIONS, by, chosen => show(periods, chosen))),
+      element('h2', {}, `${day(from_s)}, ${clock(from_s, bar_s)} to ${end}`),
+      isNarrowed ? button('Zoom out', () => show({ zoom: zooms.slice(0, -1).join('_') })) : element('small', {}, 'Drag over a chart to narrow the period.'),
+      choices('Period', WINDOWS_S, !isNarrowed && window_s, chosen_s => show({ window: chosen_s, zoom: null }))),
+    section('Active sessions', [!load.charts && notice(hidden), stackedChart(period, coloured(load.layers, by), load.cores, width)],
+      choices('Divide by', DIMENSIONS, by, dimension => show({ by: dimension }))),
     metricsSection(period, load, width),
     statementsSection(load, asked, refresh),
-    ...about.may_monitor ? [eventsSection(events)] : [],
+    ...about.may_monitor ? [eventsSection(happened)] : [],
   ];
 }

@@ -1,12 +1,13 @@
 // The page Sizes.
 import { painted } from './charts.js';
-import { ask, askSeldom, element, empty, numeric, section, table } from './elements.js';
+import { ask, askSeldom, counted, element, empty, numeric, section, table } from './elements.js';
 import { bytes, count } from './units.js';
+import { choose, chosenOf } from './view.js';
 
 const FRESH_S = 30;
-let chosen;
 
-const qualified = row => [element('span.empty', {}, `${row.schema}.`), row.name];
+const qualified = row => [element('span.empty', {}, `${row.schema}.`), row.name,
+  row.partitions > 0 && element('small', {}, ` ${counted(row.partitions, 'partition')}`)];
 const part = (kind, size, most) => painted(element(`span.${kind}`), { width: `${100 * size / most || 0}%` });
 const key = (kind, text) => element('small.key', {}, element(`span.swatch.${kind}`), text);
 
@@ -33,8 +34,8 @@ function sizeSections({ tables, indexes }) {
 
 export async function sizesPage({ about, refresh }) {
   const names = (await ask('databases')).map(row => row.name);
-  const database = names.includes(chosen) ? chosen : about.database;
-  const onchange = event => { chosen = event.target.value; refresh(); };
+  const database = chosenOf('database', names, about.database);
+  const onchange = event => { choose({ database: event.target.value }); refresh(); };
   const options = names.map(value => element('option', { value, selected: value === database }, value));
   return [
     element('div.toolbar', {}, element('h2', {}, 'Database'), element('select', { onchange, ariaLabel: 'Sizes of' }, options)),

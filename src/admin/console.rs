@@ -8,8 +8,9 @@ use crate::cluster;
 use crate::datadir::directory::ProcessMode;
 use crate::error::{Context, Error, RemoteError, Result};
 use crate::instance::damage;
+use crate::program::shell_quote;
 use redoubt_archive::RestoreTarget;
-use redoubt_console::Operation;
+use redoubt_console::{CloneTarget, Operation};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, to_value};
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ enum Request {
     Backups,
     Failover { to: u16 },
     Snapshot { name: String },
-    Clone { directory: PathBuf },
+    Clone { directory: PathBuf, target: Option<CloneTarget> },
 }
 
 type Response = Result<Value, RemoteError>;
@@ -35,7 +36,9 @@ pub(super) fn handle_operation(dir: &Path, operation: &Operation) -> Result<Valu
         Operation::Backups => Request::Backups,
         Operation::Failover { to } => Request::Failover { to: *to },
         Operation::Snapshot { name } => Request::Snapshot { name: name.clone() },
-        Operation::Clone { directory } => Request::Clone { directory: directory.into() },
+        Operation::Clone { directory, target } => {
+            Request::Clone { directory: directory.into(), target: target.clone() }
+        }
     };
     let mut command = Command::new("/proc/self/exe");
     command.args(["ctl", "request"]).arg(serde_json::to_string(&(dir, request))?).stdin(Stdio::null());
@@ -59,21 +62,26 @@ fn execute(place: &str, request: Request) -> Result<Value> {
         Request::Snapshot { name } => {
             json!({ "name": name, "lsn": backups::create_snapshot(place, &name)?.to_string() })
         }
-        Request::Clone { directory } if directory.is_relative() => {
+        Request::Clone { directory, .. } if directory.is_relative() => {
             return Err("the clone's directory must be an absolute path".into());
         }
-        Request::Clone { directory } => {
-            backups::check_archive_is_current(place)?;
-            let at = cloning::run(
-                place,
-                &RecoveryTarget::Log(RestoreTarget::Latest),
-                &directory,
-                ProcessMode::Embedded,
-                None,
-                None,
-                cloning::FetchMode::LinkOrCopyAndVerify,
-            )?;
-            json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory })
-        }
+        Request::Clone { directory, target } => clone(place, &directory, target)?,
     })
+}
+
+fn clone(place: &str, directory: &Path, target: Option<CloneTarget>) -> Result<Value> {
+    let target = match target {
+        None => RecoveryTarget::Log(RestoreTarget::Latest),
+        Some(CloneTarget::Time(time)) => RecoveryTarget::Log(RestoreTarget::Time(time.parse()?)),
+        Some(CloneTarget::RestorePoint(name)) => RecoveryTarget::Log(RestoreTarget::RestorePoint(name)),
+        Some(CloneTarget::Snapshot(name)) => RecoveryTarget::Snapshot(name),
+    };
+    backups::flush_archiver(place);
+    if target.needs_current_archive() {
+        backups::check_archive_is_current(place)?;
+    }
+    let fetch = cloning::FetchMode::LinkOrCopyAndVerify;
+    let at = cloning::run(place, &target, directory, ProcessMode::Embedded, None, None, fetch)?;
+    let start_command = format!("redoubt start -D {} -p PORT", shell_quote(&directory.display().to_string()));
+    Ok(json!({ "lsn": at.lsn, "last_commit": at.last_commit, "start_command": start_command }))
 }

@@ -60,6 +60,12 @@ impl std::fmt::Display for RecoveryTarget {
 }
 
 impl RecoveryTarget {
+    /// Returns whether the target means the newest of its kind, so that a stale archive would give an older one. Any
+    /// other target is either present in a stale archive or rejected.
+    pub(crate) fn needs_current_archive(&self) -> bool {
+        matches!(self, Self::Log(RestoreTarget::Latest | RestoreTarget::RestorePoint(_)))
+    }
+
     fn open_archive(&self, place: &str, source: ArchiveListingSource) -> Result<Archive> {
         let archive = archiving::open(place, source)?;
         Ok(if let Self::Snapshot(name) = self { archive.open_snapshot(name)? } else { archive })

@@ -3,6 +3,7 @@
 use crate::admin::major_upgrade::{self, UpgradeOutcome};
 use crate::cli::output;
 use crate::error::{Error, Result};
+use crate::program::shell_quote;
 use redoubt_archive::PgLsn;
 use redoubt_version::PostgresVersion;
 
@@ -42,6 +43,7 @@ pub(super) fn run(Arguments { directory, to, check, settings }: Arguments) -> Re
     }
     output::print_line(format!("upgraded from PostgreSQL {old_version} to {to}"))?;
     undo_lsn.map_or(Ok(()), |lsn| {
+        let directory = shell_quote(&directory);
         output::print_line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", PgLsn(lsn)))
     })
 }

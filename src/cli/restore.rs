@@ -9,6 +9,7 @@ use crate::cluster::standby;
 use crate::datadir::copies;
 use crate::datadir::joining::JoinOptions;
 use crate::error::{Context, Result};
+use crate::program::shell_quote;
 use clap::Args;
 use redoubt_archive::{ArchiveListingSource, PgLsn, RestoreTarget, Time};
 use redoubt_protocol::CopyCount;
@@ -222,11 +223,7 @@ fn resolve_target_and_flush_archive(
         _ => Some(target),
     };
     let has_answered = target.is_some() && backups::flush_archiver(from);
-    // These targets mean the newest of their kind, so the archive must be current. Any other target is either present
-    // in a stale archive or rejected.
-    if has_answered
-        && matches!(target, Some(RecoveryTarget::Log(RestoreTarget::Latest | RestoreTarget::RestorePoint(_))))
-    {
+    if has_answered && target.as_ref().is_some_and(RecoveryTarget::needs_current_archive) {
         backups::check_archive_is_current(from)
             .context("run this where the writer is, or give --lsn or --time")?;
     }
@@ -240,7 +237,8 @@ pub(super) fn backtrack(
     let done = maintenance::backtrack(&directory, &target.into(), &settings)?;
     output::print_line(format!("{} pages backtracked to {}", done.page_count, done.reached_point))?;
     output::print_line(format!(
-        "undo it with: redoubt backtrack -D {directory} --lsn {}",
+        "undo it with: redoubt backtrack -D {} --lsn {}",
+        shell_quote(&directory),
         PgLsn(done.lsn_before_backtrack)
     ))
 }
@@ -300,7 +298,7 @@ pub(super) fn promote(arguments: PromoteArguments) -> Result<()> {
 pub(super) fn start_instructions(dir: &Path, processes: bool) -> String {
     format!(
         "start it with: redoubt start -D {}{}\n",
-        dir.display(),
+        shell_quote(&dir.display().to_string()),
         if processes { " --processes" } else { "" }
     )
 }

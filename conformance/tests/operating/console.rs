@@ -1,7 +1,9 @@
 //! Tests the console's access checks and API responses. `make test-console` tests its pages.
 
+mod backups;
 mod history;
 mod incidents;
+mod pages;
 
 use super::*;
 use serde_json::json;

@@ -19,9 +19,12 @@ const MAX_RECENT_EVENTS_PER_KIND: usize = 32;
 const PAGES_PER_KIND: u64 = 8;
 /// The history page that stores the [`LastWriterRecord`]. The rings of event pages come after it.
 const LAST_WRITER_SLOT: u64 = 0;
-/// If an instance repeats a message within this time, the existing event's count is increased instead of adding a new
-/// event.
+/// If an instance repeats a message within this time, and has recorded no other event of that kind in between, the
+/// existing event's count is increased instead of adding a new event.
 const REPEAT_WINDOW_MS: u64 = 90_000;
+/// How often a message is listed within [`REPEAT_WINDOW_MS`] if it alternates with others. Further repeats are only
+/// counted, so that a state that flaps does not push out all earlier events.
+const MAX_LISTED_REPEATS: usize = 3;
 const MAX_TEXT_BYTES: usize = 400;
 
 /// The category of an event. The order of the variants is part of the storage format.
@@ -135,13 +138,7 @@ impl RecentEvents {
     /// Records an event of this instance. It never waits for storage.
     pub fn record(&self, at_ms: u64, kind: EventKind, level: EventLevel, message: &str, detail: &str) {
         let (message, detail, mut recent) = (truncate_text(message), truncate_text(detail), self.0.lock());
-        let is_repeated = |event: &Event| {
-            event.is_own
-                && event.kind == kind
-                && event.message == message
-                && (event.last_ms..event.last_ms + REPEAT_WINDOW_MS).contains(&at_ms)
-        };
-        let event = match recent.events.iter().find(|event| is_repeated(event)) {
+        let event = match recent.event_to_fold_into(at_ms, kind, &message) {
             Some(event) => {
                 Event { detail, last_ms: at_ms, count: event.count + 1, is_saved: false, ..event.clone() }
             }
@@ -168,6 +165,17 @@ impl RecentEvents {
 }
 
 impl RecentEventsInner {
+    /// Returns the event that counts a new occurrence of a message, or `None` if the occurrence is listed by itself.
+    fn event_to_fold_into(&self, at_ms: u64, kind: EventKind, message: &str) -> Option<&Event> {
+        let own = self.events.iter().rev().filter(|event| event.is_own && event.kind == kind);
+        let newest_id = own.clone().next()?.id;
+        let repeats = Vec::from_iter(own.filter(|event| {
+            event.message == message && (event.last_ms..event.last_ms + REPEAT_WINDOW_MS).contains(&at_ms)
+        }));
+        let last = *repeats.first()?;
+        (last.id == newest_id || repeats.len() >= MAX_LISTED_REPEATS).then_some(last)
+    }
+
     /// Adds an event, evicting the oldest of its kind if there are too many. All instances evict the same events, so
     /// that their lists converge. If this process is recording the new event itself, that event is never evicted here,
     /// even if a clock change makes it look oldest.
@@ -326,4 +334,26 @@ fn truncate_text(text: &str) -> String {
         return text.into();
     }
     format!("{}…", &text[..text.floor_char_boundary(MAX_TEXT_BYTES)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeats_are_folded_only_if_the_order_of_events_stays_clear() {
+        for (recorded, listed) in [
+            ("down down down", "down:3"),
+            ("down up down up", "down:1 up:1 down:1 up:1"),
+            ("down down up down", "down:2 up:1 down:1"),
+            ("down up down up down up down up down up", "down:1 up:1 down:1 up:1 down:3 up:3"),
+        ] {
+            let recent = RecentEvents::default();
+            for (at_s, message) in (0..).zip(recorded.split(' ')) {
+                recent.record(at_s * 1000, EventKind::Repair, EventLevel::Info, message, "");
+            }
+            let events = recent.all().into_iter().map(|event| format!("{}:{}", event.message, event.count));
+            assert_eq!(Vec::from_iter(events).join(" "), listed, "{recorded}");
+        }
+    }
 }

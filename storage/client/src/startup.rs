@@ -173,6 +173,11 @@ impl NodeMessageReceiver {
         }
     }
 
+    /// Returns whether the messages are those of a writer that has opened its volume.
+    pub fn has_writer(&self) -> bool {
+        self.shared.core.get().is_some()
+    }
+
     /// Reports that there is no connection to a node.
     pub fn on_disconnected(&self, node: NodeId) {
         self.shared.unreachable_nodes.lock().insert(node);

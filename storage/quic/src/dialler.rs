@@ -22,6 +22,8 @@ const RETRY_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_millis(50), 
 pub(crate) struct NodeConnector {
     pub(crate) node: NodeId,
     address: Option<NodeAddress>,
+    /// The incarnation of the node that was last connected.
+    last_incarnation: Option<u64>,
     /// The connection to each shard. Empty between attempts.
     links: Vec<SenderId>,
     is_up: bool,
@@ -36,6 +38,7 @@ impl NodeConnector {
         Self {
             node,
             address: None,
+            last_incarnation: None,
             links: Vec::new(),
             is_up: false,
             down_since: now,
@@ -100,6 +103,14 @@ impl NodeConnector {
     pub(crate) fn on_link_opened(&mut self, endpoint: &Endpoint) -> bool {
         let are_open = self.links.iter().all(|link| endpoint.links.get(*link).is_some_and(Link::is_open));
         are_open && !std::mem::replace(&mut self.is_up, true)
+    }
+
+    /// Records the incarnation of a node that has just become connected. Returns whether the node has restarted since
+    /// the previous connection.
+    pub(crate) fn record_incarnation(&mut self) -> bool {
+        let current = self.address.as_ref().map(|address| address.incarnation);
+        let previous = std::mem::replace(&mut self.last_incarnation, current);
+        previous.is_some() && previous != current
     }
 
     /// Closes all connections to the node. Returns whether the node was up.

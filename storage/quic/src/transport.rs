@@ -413,6 +413,9 @@ impl Connections {
             match news {
                 LinkEvent::Opened(_) if dialler.on_link_opened(&self.endpoint) => {
                     tracing::info!(node = node.get(), "connected to storage node");
+                    if dialler.record_incarnation() && receiver.has_writer() {
+                        tracing::warn!(target: "event::repair", "storage node {} has restarted", node.get());
+                    }
                     std::mem::take(waiting)
                         .into_iter()
                         .for_each(|message| self.queue_ready_message(node, message));

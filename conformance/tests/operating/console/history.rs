@@ -1,7 +1,7 @@
 //! Tests the history that the console stores, and who may see it.
 
 use super::*;
-use redoubt_conformance::{PsqlSession, members, unused_port_range};
+use redoubt_conformance::{PsqlSession, ShiftedClock, members, unused_port_range};
 use std::path::Path;
 
 const WEEK_S: u32 = 7 * 86_400;
@@ -147,4 +147,62 @@ fn load_history_survives_a_cluster_pause() {
     awake.run("SELECT;");
     console.wait_for_statement("SELECT $1 AS before_pause", 1);
     console.server.stop();
+}
+
+#[test]
+fn history_is_shown_at_the_resolutions_of_a_day_and_a_week() {
+    const HOUR_S: u64 = 3600;
+    const DAY_S: u64 = 24 * HOUR_S;
+    let dir = scratch_dir("history").join("data");
+    let clock = ShiftedClock::unshifted();
+    let start_at = |offset_s: u64| {
+        clock.shift(offset_s.cast_signed());
+        let address = format!("127.0.0.1:{}", unused_port());
+        let port = unused_port();
+        let mut command =
+            Server::command(&dir, port, &["--copies=1", &format!("-credoubt.console_address={address}")]);
+        clock.apply_to(&mut command);
+        Console { server: Server::start_from_command(command, &dir, port), url: format!("http://{address}") }
+    };
+    // Runs a statement three times, and returns the server's time.
+    let run = |console: &Console, name: &str| -> u64 {
+        console.server.psql(&format!("SELECT 1 AS ran_{name};").repeat(3));
+        console.wait_for_statement(&format!("SELECT $1 AS ran_{name}"), 3);
+        console.server.psql("SELECT extract(epoch FROM now())::int8").parse().unwrap()
+    };
+    let [days_ago_s, hours_ago_s] =
+        [(0, "days"), (3 * DAY_S - 5 * HOUR_S, "hours")].map(|(offset_s, name)| {
+            let console = start_at(offset_s);
+            let at_s = run(&console, name);
+            assert_eq!(console.server.stop(), Some(0));
+            at_s
+        });
+    // Returns the width of a period's bars, and the names of its statements.
+    let shown = |console: &Console, window_s: u64, to_s: Option<u64>| {
+        let question = json!({ "ask": "load", "window_s": window_s, "to_s": to_s, "search": "ran_" });
+        let load = console.request_as("postgres", question);
+        let rows = load["statements"].as_array().unwrap_or_else(|| panic!("{load}"));
+        assert!(rows.iter().all(|row| row["calls"] == 3), "{load}");
+        let memory = load["charts"]["memory_bytes"]["writer"].as_array().into_iter().flatten();
+        assert!(memory.filter(|bytes| bytes.is_number()).count() >= rows.len(), "{load}");
+        let mut names =
+            Vec::from_iter(rows.iter().filter_map(|row| row["query"].as_str()?.split("ran_").nth(1)));
+        names.sort_unstable();
+        format!("{} s: {}", load["bar_s"], names.join(" "))
+    };
+
+    let console = start_at(3 * DAY_S);
+    run(&console, "now");
+    for (window_s, to_s, expected) in [
+        (HOUR_S, None, "30 s: now"),
+        (DAY_S, None, "1200 s: hours now"),
+        (7 * DAY_S, None, "7200 s: days hours now"),
+        (1200, Some(hours_ago_s + 600), "60 s: hours"),
+        (1200, Some(days_ago_s + 600), "600 s: days"),
+        (DAY_S, Some(hours_ago_s - HOUR_S), "1200 s: "),
+    ] {
+        assert_eq!(shown(&console, window_s, to_s), expected);
+    }
+    assert_eq!(console.server.stop(), Some(0));
+    assert_eq!(shown(&start_at(8 * DAY_S), 7 * DAY_S, None), "7200 s: hours now");
 }

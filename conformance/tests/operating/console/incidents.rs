@@ -167,3 +167,20 @@ fn errors_connections_and_latencies_are_charted_and_statements_are_found() {
     assert_eq!(first("calls", "often many"), Value::Null);
     assert_contains(&load("unknown", "").to_string(), "422");
 }
+
+#[test]
+fn a_node_that_restarts_at_once_is_listed_once() {
+    let dir = scratch_dir("events").join("data");
+    let console = Console::start_on_writer_port(&dir, &["--processes", "--copies=1", "--readers=1"]);
+    console.wait_for_event("restart, instance-2: started as a reader");
+    members::send_signal(&dir, "node-1", "-KILL");
+    console.wait_for_event("repair, instance-1: storage node 1 has restarted");
+    // The reader's statement arrives after any event that it recorded when it connected to the node again.
+    console.server.psql("SET synchronous_commit = remote_apply; CREATE TABLE t AS SELECT 1 AS v");
+    let reader_port = (console.server.port + 1).to_string();
+    let read = || console.server.psql_command().args(["-p", &reader_port, "-c", "TABLE t"]).output().unwrap();
+    wait(|| read().status.success());
+    console.wait_for_statement("TABLE t", 1);
+    assert_eq!(console.events().iter().filter(|event| event.contains("has restarted")).count(), 1);
+    console.server.stop();
+}

@@ -1,39 +1,12 @@
-// An operator's round through every page of the console. `run` starts the cluster.
+// An operator's round through every page of the console.
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
-import { chromium } from 'playwright-core';
+import { execFileSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import {
+  background, children, confirm, CONSOLE, ctl, finish, logIn, open, page, picture, pidOf, press, psql, REDOUBT_BIN, row, see, startNode, WORK,
+} from './driver.mjs';
 
-const { CHROMIUM, CONSOLE, REDOUBT_BIN, SCREENSHOTS, WORK } = process.env;
-const psql = (sql, ...words) => execFileSync('psql', [...words, '-XAtqc', sql], { encoding: 'utf8' }).trim();
 const HOSTILE = '<img src=x>';
-const children = [];
-process.on('exit', () => children.forEach(child => child.kill()));
-function background(program, words, input = '') {
-  children.push(spawn(program, words, { stdio: ['pipe', 'ignore', 'ignore'] }));
-  children.at(-1).stdin.write(input);
-}
-
-const browser = await chromium.launch({
-  executablePath: CHROMIUM,
-  args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update',
-    '--disable-sync', '--no-proxy-server', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
-});
-const page = await browser.newPage({ viewport: { width: 1280, height: 760 } });
-const problems = [];
-page.on('pageerror', error => problems.push(error.message));
-page.on('console', message => /Content Security|Trusted/.test(message.text()) && problems.push(message.text()));
-page.on('request', request => new URL(request.url()).host === CONSOLE || problems.push(request.url()));
-
-const see = (hasText, where = 'body') => page.locator(where, { hasText }).first().waitFor();
-const press = (name, within = page) => within.getByRole('button', { name, exact: true }).click();
-const row = hasText => page.locator('tr', { hasText });
-const open = name => page.getByRole('link', { name, exact: true }).click();
-const picture = name => SCREENSHOTS && page.screenshot({ path: `${SCREENSHOTS}/${name}.png`, fullPage: true });
-async function logIn(role) {
-  await page.getByLabel('Role').fill(role);
-  await press('Log in');
-}
 async function drag(chart, from, to) {
   const area = page.locator('.u-over').nth(chart);
   await area.hover();
@@ -50,11 +23,6 @@ async function divideBy(dimension, ...names) {
   await see(dimension, '[aria-pressed=true]');
   for (const name of names) await see(name, '.legend');
   assert.equal(await page.locator('img').count(), 0);
-}
-async function confirm(outcome) {
-  await press('Confirm');
-  await see(outcome, 'dialog .good');
-  await press('Close');
 }
 
 await page.goto(`http://${CONSOLE}/`);
@@ -79,7 +47,7 @@ psql(`CREATE ROLE "${HOSTILE} role" LOGIN; CREATE INDEX "${HOSTILE} index" ON co
 psql(`CREATE DATABASE "<img src>  db"`);
 psql('SELECT v FROM counted;'.repeat(7));
 await see(/FROM counted7([\d.]+ m?s){2}3postgres/, 'tr');
-const { instances } = JSON.parse(execFileSync(REDOUBT_BIN, ['ctl', 'status', '--json', '-D', `${WORK}/data`]));
+const { instances } = ctl('status');
 const reader = instances.find(instance => instance.role === 'reader');
 for (const application of [`${HOSTILE} app`, '__proto__']) {
   psql('SELECT pg_sleep(2) AS on_reader', '-d', `port=${reader.port} user='${HOSTILE} role' application_name='${application}'`);
@@ -127,7 +95,7 @@ await see('Sessions', 'th[aria-sort=descending]');
 
 // The left of the period is before the cluster's start.
 await drag(1, 0.05, 0.2);
-await see('No statement ran');
+await see('No statement was recorded');
 await press('Zoom out');
 await see('Drag over');
 await drag(0, 0.3, 0.999);
@@ -156,32 +124,33 @@ assert.doesNotMatch(await page.textContent('body'), /pg_sleep|DELETE/);
 await press('Log out');
 await logIn('postgres');
 
+await open('Sessions');
 await see(`blocked by ${psql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'")}`);
 await see(/^[1-9][\d.]* [kM]B$/, 'td');
 await picture('sessions');
 await press('Cancel', row('blocks 1 session'));
 assert.equal(psql('TABLE "<img src=x>"'), '1');
-await confirm('is cancelled');
+await confirm('has ended');
 await see('0 blocked');
 await press('Terminate', row('(aborted)'));
 await confirm('is terminated');
 
 await open('Cluster');
 await see('node 3 up', '.chip.good');
-process.kill(parseInt(readFileSync(`${WORK}/data/node-3/pid`, 'utf8')), 'SIGKILL');
+process.kill(pidOf('node-3'), 'SIGKILL');
 await see('node 3 down', '.chip.bad');
 await see('Writes survive 1 more failure');
 await picture('cluster');
 await open('Events');
 await see('storage node 3 is down', 'td');
-background(REDOUBT_BIN, ['start', '-D', `${WORK}/data`, '--processes', '--node', '3']);
+startNode(3);
 await see('storage node 3 is up again', 'td');
 await open('Cluster');
 await see('node 3 up', '.chip.good');
 
-const { proven } = JSON.parse(execFileSync(REDOUBT_BIN, ['ctl', 'backup', 'drill', '--json', '-D', `${WORK}/data`]));
+const { proven } = ctl('backup', 'drill');
 await open('Backups');
-await see(proven.time, 'td');
+await page.getByTitle(proven.time).first().waitFor();
 await press('Take snapshot');
 await page.getByLabel('Name').fill('before-migration');
 await confirm('is at LSN');
@@ -194,7 +163,7 @@ assert(existsSync(`${WORK}/clone/postgresql.conf`));
 
 await open('Cluster');
 await press('Fail over');
-await confirm(/starting again|is the writer/);
+await confirm('The answer was lost', 'warn');
 await logIn('postgres');
 await see('postgres on writer instance-2');
 assert.equal(psql('SHOW redoubt.instance'), 'instance-2');
@@ -242,7 +211,4 @@ psql(`DROP INDEX "${HOSTILE} damaged"`);
 execFileSync(REDOUBT_BIN, ['ctl', 'check', '-D', `${WORK}/data`]);
 await page.getByRole('heading', { name: 'Damaged data' }).waitFor({ state: 'detached' });
 
-assert.deepEqual(problems, []);
-await browser.close();
-console.log('ok');
-process.exit();
+await finish();
