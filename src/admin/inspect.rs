@@ -5,7 +5,7 @@ use crate::datadir::encryption;
 use crate::datadir::members::MemberLock;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
-use redoubt_io::portable::{PortableOptions, PortableStorage};
+use redoubt_io::portable::PortableStorage;
 use redoubt_io::{DirectoryLock, LockError, block_on};
 use redoubt_node::Inspector;
 use redoubt_page::{Lsn, PageId};
@@ -31,8 +31,7 @@ enum NodeFilesLock {
 pub(crate) fn run(directory: &Path, id: u16, subject: InspectTarget) -> Result<String> {
     let (_held, files) = lock_node_files(&DataDirectory::read(directory)?, id)?;
     let cipher = encryption::cipher_of(directory)?;
-    let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
-    let storage = PortableStorage::open(&files, options).context(format!("\"{}\"", files.display()))?;
+    let storage = PortableStorage::open_read_only(&files).context(format!("\"{}\"", files.display()))?;
     let node = NodeId::new(id);
     let storages = redoubt_embedded::shard_storages(&storage, 1);
     let read = async {

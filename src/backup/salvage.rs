@@ -15,7 +15,7 @@ use crate::error::{Context, Error, Result};
 use crate::progress;
 use redoubt_archive::{Manifest, PgLsn, Time, estimate_compressed_bytes, fill_volume};
 use redoubt_buffer::pages_in_use;
-use redoubt_io::portable::{PortableOptions, PortableStorage};
+use redoubt_io::portable::PortableStorage;
 use redoubt_io::{DirectoryLock, PrefixedStorage, block_on};
 use redoubt_node::{SalvagedShard, SalvagedVolume, ShardError};
 use redoubt_page::{Page, PageId, PgId};
@@ -101,8 +101,7 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Salva
     let (cipher, mut shards) = (encryption::cipher_of(source)?, Vec::new());
     for (home, files) in homes.into_iter().filter(|(_, files)| files.is_dir()) {
         locks.push(DirectoryLock::acquire(&home).context("stop the storage nodes first")?);
-        let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
-        for storage in redoubt_embedded::shard_storages(&PortableStorage::open(&files, options)?, 1)? {
+        for storage in redoubt_embedded::shard_storages(&PortableStorage::open_read_only(&files)?, 1)? {
             match block_on(SalvagedShard::open(Rc::new(storage), cipher)) {
                 Ok(shard) => shards.push(shard),
                 Err(ShardError::NotFound) => {}

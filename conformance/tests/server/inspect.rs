@@ -64,3 +64,33 @@ fn inspect_shows_an_inserted_row_in_the_log_and_on_its_page() {
     let server = Server::start(&dir);
     assert_eq!(server.psql("SELECT c FROM seen"), "Yes!", "looking changed nothing");
 }
+
+/// Returns the name, inode, time of the last change and checksum of every file below a directory, except lock files.
+fn describe_files(dir: &Path) -> String {
+    let script = r#"find "$0" -type f ! -iname '*lock*' -printf '%i %C@ ' -exec cksum {} ';' | sort"#;
+    let output = Command::new("sh").args(["-c", script]).arg(dir).output().expect("sh runs");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[test]
+fn inspect_and_salvage_change_no_file() {
+    let home = scratch_dir("inspect-read-only");
+    let dir = home.join("data");
+    let server = Server::start_with(&dir, redoubt_conformance::unused_port(), &["-credoubt.shards=1"]);
+    server.psql("CREATE TABLE seen AS SELECT 'Yes!' AS c");
+    assert_eq!(server.stop(), Some(0));
+    // A start would remove the temporary file, mend the identity's first copy, and create a page file and the reserve.
+    let damage = r#"cd "$0" && echo left >log/.tmp-chunk-00009 && rm pages/node-1-* .reserve &&
+        printf damage | dd of=shard conv=notrunc status=none"#;
+    let volume = dir.join("volume");
+    assert!(Command::new("sh").args(["-c", damage]).arg(&volume).status().expect("sh runs").success());
+    let before = describe_files(&volume);
+    assert!(before.contains("log/chunk-00000"), "{before}");
+    inspect(&dir, &["--node", "0", "--page", "1"]).expect("described");
+    let mut salvage = Command::new(redoubt_binary());
+    salvage.args(["salvage", "--copies=1", "--from"]).arg(&dir).arg("-D").arg(home.join("new"));
+    let output = salvage.output().expect("the binary starts");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(describe_files(&volume), before);
+    assert_eq!(Server::start(&home.join("new")).psql("TABLE seen"), "Yes!");
+}

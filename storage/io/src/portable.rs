@@ -55,7 +55,8 @@ impl PortableOptions {
 #[derive(Clone, Debug)]
 pub struct PortableStorage {
     root: Arc<Path>,
-    control_files: Arc<ControlFileWriter>,
+    /// `None` if the storage is read-only.
+    control_files: Option<Arc<ControlFileWriter>>,
     log_threads: Arc<IoThreadPool>,
     page_threads: Arc<IoThreadPool>,
     uses_direct_io_for_log: bool,
@@ -74,11 +75,36 @@ impl PortableStorage {
         clean_up_after_crash(root)?;
         Ok(Self {
             root: root.into(),
-            control_files: Arc::new(ControlFileWriter::open(root)?),
+            control_files: Some(Arc::new(ControlFileWriter::open(root)?)),
             log_threads: IoThreadPool::start("redoubt-log-io", options.log_threads)?,
             page_threads: IoThreadPool::start("redoubt-page-io", options.page_threads)?,
             uses_direct_io_for_log: options.uses_direct_io_for_log,
         })
+    }
+
+    /// Opens a directory so that nothing in it can change. Writes to its files fail. A page file that does not exist is
+    /// replaced by an empty one in memory.
+    ///
+    /// # Errors
+    /// When a thread cannot be started.
+    pub fn open_read_only(root: &Path) -> io::Result<Self> {
+        let threads = IoThreadPool::start("redoubt-page-io", 1)?;
+        Ok(Self {
+            root: root.into(),
+            control_files: None,
+            log_threads: Arc::clone(&threads),
+            page_threads: threads,
+            uses_direct_io_for_log: false,
+        })
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.control_files.is_none()
+    }
+
+    /// Returns the writer of control files. Fails if the storage is read-only.
+    fn check_writable(&self) -> io::Result<Arc<ControlFileWriter>> {
+        self.control_files.clone().ok_or_else(|| io::ErrorKind::ReadOnlyFilesystem.into())
     }
 
     /// Opens a log for a backend that performs the I/O itself. Returns the path, the file, and the thread pool for
@@ -90,7 +116,10 @@ impl PortableStorage {
     ) -> io::Result<(PathBuf, FileCore, Arc<IoThreadPool>)> {
         let (path, direct) = (self.path(name)?, self.uses_direct_io_for_log);
         let opened = path.clone();
-        let core = self.page_threads.run(move || FileCore::open_log(&opened, len_bytes, direct)).await?;
+        let core = match self.is_read_only() {
+            true => self.page_threads.run(move || FileCore::open_read_only(&opened)).await?,
+            false => self.page_threads.run(move || FileCore::open_log(&opened, len_bytes, direct)).await?,
+        };
         Ok((path, core, Arc::clone(&self.log_threads)))
     }
 
@@ -102,7 +131,8 @@ impl PortableStorage {
     ) -> io::Result<(PathBuf, FileCore, Arc<IoThreadPool>)> {
         let path = self.path(name)?;
         let opened = path.clone();
-        let core = self.page_threads.run(move || FileCore::open_pages(&opened)).await?;
+        let open = if self.is_read_only() { FileCore::open_pages_read_only } else { FileCore::open_pages };
+        let core = self.page_threads.run(move || open(&opened)).await?;
         Ok((path, core, Arc::clone(&self.page_threads)))
     }
 
@@ -131,6 +161,7 @@ impl Storage for PortableStorage {
     }
 
     async fn allocate_log(&self, name: &str, len_bytes: u64) -> io::Result<()> {
+        self.check_writable()?;
         let path = self.path(name)?;
         self.page_threads.run(move || FileCore::allocate_log(&path, len_bytes)).await
     }
@@ -141,16 +172,18 @@ impl Storage for PortableStorage {
     }
 
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let (path, control, bytes) = (self.path(name)?, Arc::clone(&self.control_files), bytes.to_vec());
+        let (path, control, bytes) = (self.path(name)?, self.check_writable()?, bytes.to_vec());
         self.page_threads.run(move || control.write(&path, &bytes)).await
     }
 
     async fn read_control(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         let path = self.path(name)?;
-        self.page_threads.run(move || control::read(&path)).await
+        let may_repair = !self.is_read_only();
+        self.page_threads.run(move || control::read(&path, may_repair)).await
     }
 
     async fn remove(&self, name: &str) -> io::Result<()> {
+        self.check_writable()?;
         let path = self.path(name)?;
         self.page_threads
             .run(move || match fs::remove_file(&path) {

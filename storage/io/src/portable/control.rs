@@ -52,9 +52,10 @@ impl ControlFileWriter {
     }
 }
 
-/// Reads a control file, or returns `None` if it does not exist. A damaged copy is repaired from the other one.
-pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let file = match File::options().read(true).write(true).open(path).or_else(|_| File::open(path)) {
+/// Reads a control file, or returns `None` if it does not exist. If `may_repair` is set, a damaged copy is repaired from
+/// the other one.
+pub(super) fn read(path: &Path, may_repair: bool) -> io::Result<Option<Vec<u8>>> {
+    let file = match File::options().read(true).write(may_repair).open(path).or_else(|_| File::open(path)) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
@@ -95,7 +96,7 @@ pub fn add_second_copy_to_control_files(directory: &Path) -> io::Result<()> {
             && !entry.file_name().as_encoded_bytes().starts_with(b".")
             && File::open(&path)?.read_exact_at(&mut magic, 0).is_ok()
             && magic == MAGIC
-            && let Some(payload) = read(&path)?
+            && let Some(payload) = read(&path, true)?
         {
             let (copy, file) = (padded_frame(&payload), File::options().write(true).open(&path)?);
             file.write_all_at(&copy, copy.len() as u64).and_then(|()| file.sync_data())?;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
+use rustix::fs::{Advice, FallocateFlags, MemfdFlags, OFlags, fadvise, fallocate, memfd_create};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::in_place::{convert_log, overwrite_in_place};
@@ -176,6 +176,20 @@ impl FileCore {
         // durable.
         sync_parent(path)?;
         Self::from_files(path, file, None, NonZeroU64::new(PAGE_CACHE_DROP_PREFIX_BYTES))
+    }
+
+    pub(super) fn open_read_only(path: &Path) -> io::Result<Self> {
+        Self::from_files(path, File::open(path)?, None, None)
+    }
+
+    /// Like `open_read_only`, but returns an empty file in memory if there is none.
+    pub(super) fn open_pages_read_only(path: &Path) -> io::Result<Self> {
+        match Self::open_read_only(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Self::from_files(path, memfd_create("pages", MemfdFlags::CLOEXEC)?.into(), None, None)
+            }
+            opened => opened,
+        }
     }
 
     /// Wraps open descriptors. Drops the first `stale_bytes` of the file from the page cache, or the whole file if that
