@@ -142,6 +142,11 @@ impl LogFollower {
         self.core.write_state.lock().log_tail.held_log
     }
 
+    /// Whether a node has shown that it reports what [`Self::held_log`] needs. Nodes of release 0.6.0 do not.
+    pub fn is_held_log_reported(&self) -> bool {
+        self.core.write_state.lock().writer.has_credit()
+    }
+
     /// Whether writes have stopped because the nodes' disks are full.
     pub fn is_disk_full(&self) -> bool {
         self.core.write_state.lock().disk_full.is_quorum_full()

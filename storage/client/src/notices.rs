@@ -1,6 +1,8 @@
 //! The notices that nodes send unasked about their space. A node repeats each for as long as it applies.
 
-use redoubt_protocol::{DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, HeldLogMark, Message, reported_log_usage};
+use redoubt_protocol::{
+    DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, HeldLogMark, LogCredit, Message, reported_log_usage,
+};
 
 use crate::core::VolumeCore;
 
@@ -12,6 +14,7 @@ pub(crate) enum SpaceNotice {
     /// How full the log is, in thousandths.
     LogUsage(u16),
     HeldLog(HeldLogMark),
+    Credit(LogCredit),
 }
 
 impl SpaceNotice {
@@ -23,7 +26,8 @@ impl SpaceNotice {
             DISK_LOW_NOTICE_ID => Some(Self::DiskLow),
             _ => reported_log_usage(message)
                 .map(Self::LogUsage)
-                .or_else(|| HeldLogMark::from_message(message).map(Self::HeldLog)),
+                .or_else(|| HeldLogMark::from_message(message).map(Self::HeldLog))
+                .or_else(|| LogCredit::from_message(message).map(Self::Credit)),
         }
     }
 }
@@ -42,6 +46,12 @@ impl VolumeCore {
             Some(SpaceNotice::DiskFull) => self.on_disk_full(message.address()),
             Some(SpaceNotice::DiskLow) => self.on_disk_low(),
             Some(SpaceNotice::LogUsage(permille)) => self.record_log_usage(message.address(), permille),
+            Some(SpaceNotice::Credit(credit)) => {
+                let mut writing = self.write_state.lock();
+                writing.writer.on_credit(credit);
+                let max_unacked_bytes = writing.writer.max_unacked_bytes();
+                writing.throttle.state_machine.set_max_unacked_bytes(max_unacked_bytes);
+            }
             Some(SpaceNotice::HeldLog(mark)) => {
                 let mut writing = self.write_state.lock();
                 let vdl = writing.writer.vdl();

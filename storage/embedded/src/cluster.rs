@@ -109,8 +109,7 @@ impl EmbeddedCluster {
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
         let metadata = open_metadata_store(storage);
         let transport = connect(&handle.shards, &receiver);
-        let volume =
-            Volume::create(&shape, options.writer_options_for_log(), metadata, transport, &receiver)?;
+        let volume = Volume::create(&shape, options.writer_options, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
 
@@ -139,7 +138,7 @@ impl EmbeddedCluster {
             &*transport,
             &receiver,
         )?;
-        let volume = Volume::open(options.writer_options_for_log(), metadata, transport, &receiver)?;
+        let volume = Volume::open(options.writer_options, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
 }

@@ -3,7 +3,7 @@
 use redoubt_client::WriterOptions;
 use redoubt_io::{IO_ALIGNMENT, IoBackend};
 use redoubt_node::log::ring::MIN_CHUNK_BYTES;
-use redoubt_node::{MAX_SHARDS, RESERVED_CHUNKS, ShardOptions};
+use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_page::Lsn;
 use redoubt_protocol::{CopyCount, LSN_ALLOCATION_LIMIT, MIN_UNACKED_LIMIT_BYTES, VolumeGeometry};
 
@@ -35,7 +35,7 @@ pub struct EmbeddedOptions {
     pub shard_options: ShardOptions,
     /// The number of node threads, each of which runs one shard.
     pub shard_count: usize,
-    /// The writer's back-pressure limits. A small log lowers them.
+    /// The writer's back-pressure limits. The nodes' credit may lower them.
     pub writer_options: WriterOptions,
     /// The I/O backend. `redoubt_io::IoMethod` detects which ones are available.
     pub io_backend: IoBackend,
@@ -49,22 +49,6 @@ pub struct EmbeddedOptions {
 pub const MIN_LOG_BYTES: u64 = 64 << 20;
 
 impl EmbeddedOptions {
-    /// Returns the writer's limits, lowered to what the log has room for.
-    ///
-    /// The shard takes records from the groups in turn, so a record can overtake all others above VDL. Its chunk cannot
-    /// be recycled until those are in the log too, and meanwhile the writer may add as many again. The chunks after it
-    /// must hold both in every copy. Another factor of two allows for headers, indexes and padding.
-    pub(crate) fn writer_options_for_log(&self) -> WriterOptions {
-        let ShardOptions { log_bytes, chunk_bytes, .. } = self.shard_options;
-        // Besides the reserve, a restart takes a new chunk and keeps the one before it.
-        let usable_bytes = log_bytes.saturating_sub(((RESERVED_CHUNKS + 2) * chunk_bytes) as u64);
-        let limit_bytes = (usable_bytes / (4 * self.copies.count() as u64)).max(MIN_UNACKED_LIMIT_BYTES);
-        WriterOptions {
-            max_unacked_bytes: self.writer_options.max_unacked_bytes.min(limit_bytes),
-            ..self.writer_options
-        }
-    }
-
     /// Checks that a cluster can work with these options.
     ///
     /// # Errors
@@ -106,20 +90,6 @@ impl Default for EmbeddedOptions {
             writer_options: WriterOptions::default(),
             io_backend: IoBackend::Portable,
             on_failure: FailureAction::StopProcess,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_small_log_lowers_the_limit_on_unacknowledged_bytes() {
-        for (log_mb, limit_kb) in [(128, 2730), (816, 32_085), (832, 32_768), (2048, 32_768)] {
-            let mut options = EmbeddedOptions::default();
-            options.shard_options.log_bytes = log_mb << 20;
-            assert_eq!(options.writer_options_for_log().max_unacked_bytes >> 10, limit_kb, "{log_mb} MB");
         }
     }
 }

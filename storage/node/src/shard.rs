@@ -10,8 +10,10 @@ mod catch_up;
 mod coalesce;
 mod comparison;
 mod create;
+mod credit;
 mod disk_full;
 mod donor;
+mod held_groups;
 mod held_log;
 mod hot_pages;
 mod listing;
@@ -168,7 +170,9 @@ pub struct Shard<S: Storage> {
     writes: write_loop::WriteState,
     reads: read_loop::ReadState,
     coalesce_state: coalesce::CoalesceState,
+    credit_reported_at: credit::CreditReportTime,
     disk_space: disk_full::DiskSpaceState,
+    held_groups: held_groups::HeldGroupsState,
     held_log_reported_at: held_log::HeldLogReportTime,
     reclaim_state: reclaim::ReclaimState,
     repairs: repair::RepairState,

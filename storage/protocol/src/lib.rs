@@ -17,6 +17,7 @@ mod catch_up;
 mod codec;
 mod comparison;
 mod control;
+mod credit;
 mod election;
 mod geometry;
 mod growth;
@@ -61,6 +62,7 @@ pub use comparison::{
     CopyReport, PageCopy, PageCopyDifference, PageReplay, RangeReplyFormat, UnappliedRecord,
 };
 pub use control::ControlState;
+pub use credit::LogCredit;
 pub use election::{
     Candidate, Election, ElectionRecord, ElectionRequest, RoleChange, RouterElectionState, WriterAppointment,
 };

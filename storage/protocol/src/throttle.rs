@@ -140,12 +140,16 @@ pub struct Throttle {
     bugs: BugInjection,
 }
 
+const fn bulk_share(max_unacked_bytes: u64) -> u64 {
+    max_unacked_bytes / 4 * 3
+}
+
 impl Throttle {
     /// Creates a throttle. Sessions that write in bulk get at most three quarters of `max_unacked_bytes`, so that the
     /// other sessions always have capacity.
     pub fn new(max_unacked_bytes: u64) -> Self {
         Self {
-            bulk_write_window: BulkWriteWindow::new(max_unacked_bytes / 4 * 3),
+            bulk_write_window: BulkWriteWindow::new(bulk_share(max_unacked_bytes)),
             waiting_bulk_tickets: VecDeque::new(),
             last_ticket_number: 0,
             max_awaited_lsn: Lsn::ZERO,
@@ -157,6 +161,11 @@ impl Throttle {
             last_wait_time_and_cause: None,
             bugs: BugInjection::default(),
         }
+    }
+
+    /// Adapts to a change of the writer's limit.
+    pub fn set_max_unacked_bytes(&mut self, max_unacked_bytes: u64) {
+        self.bulk_write_window.max_bytes = bulk_share(max_unacked_bytes);
     }
 
     /// Injects a bug, for tests that must detect it.

@@ -162,6 +162,8 @@ pub struct WriterCore {
     history: Arc<TruncationHistory>,
     lsn_allocation_limit: u64,
     max_unacked_bytes: u64,
+    /// The smallest credit that a node has reported. Nodes of release 0.6.0 report none.
+    credit: Option<crate::LogCredit>,
     max_straggler_bytes: u64,
     /// The LSN of the last record appended, or the recovered VDL if there is none yet. The next record links to it as
     /// its predecessor in the volume.
@@ -206,6 +208,7 @@ impl WriterCore {
             geometry: start.geometry,
             lsn_allocation_limit: start.lsn_allocation_limit,
             max_unacked_bytes: start.max_unacked_bytes,
+            credit: None,
             max_straggler_bytes: start.max_straggler_bytes,
             last_lsn: start.vdl,
             next_lsn: start.history.end_lsn().max(start.vdl).next(),
@@ -261,7 +264,10 @@ impl WriterCore {
             _ => false,
         };
         let outstanding = self.unacked_bytes + self.reserved_bytes;
-        numbers && (outstanding == 0 || outstanding + bytes <= self.max_unacked_bytes)
+        let used_records =
+            self.next_lsn.get() - self.lsn_allocation_base().next().get() + self.reserved_records;
+        numbers
+            && (outstanding == 0 || outstanding + bytes <= self.max_bytes_of_records(used_records + records))
     }
 
     /// Releases reserved append capacity that was not used.

@@ -144,3 +144,22 @@ fn one_io_backend_opens_what_another_wrote() {
         cluster.shutdown().expect("a clean end");
     }
 }
+
+#[test]
+fn the_credit_of_a_small_log_limits_the_records_in_flight() {
+    for (log_mb, expected_mb) in [(68, 3), (1024, 31)] {
+        let mut options = small_options();
+        options.shard_options.log_bytes = log_mb << 20;
+        options.writer_options.max_unacked_bytes = 32 << 20;
+        let storage = redoubt_crash_sim::CrashSimStorage::new();
+        let (volume, _cluster) = EmbeddedCluster::create_on_storage(storage, options).expect("a new cluster");
+        let mut model = Model::default();
+        // The credit follows the first acknowledgement.
+        for _ in 0..2 {
+            let last = model.append_text(&volume, &[PageId::new(1)], b"text");
+            volume.wait_durable_blocking(last).expect("durable");
+        }
+        let reservations = std::iter::from_fn(|| volume.try_reserve(1, 1 << 20).expect("the volume works"));
+        assert_eq!(Vec::from_iter(reservations).len(), expected_mb, "a log of {log_mb} MB");
+    }
+}

@@ -7,6 +7,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
@@ -25,7 +26,7 @@ use crate::time_slice::yield_if_time_slice_used;
 
 /// For each protection group with records in a log chunk, the highest LSN up to which they may be coalesced into page
 /// images.
-type CoalesceLsnByGroup = BTreeMap<PgId, Lsn>;
+pub(super) type CoalesceLsnByGroup = BTreeMap<PgId, Lsn>;
 
 /// How many page images an idle storage node process writes per periodic tick. The limit exists because the node cannot
 /// detect whether a database instance on the same machine is busy.
@@ -166,11 +167,14 @@ impl<S: Storage> Shard<S> {
         if self.coalesce_oldest_chunk(urge).await? {
             self.background_loop_wakeup.set();
         } else {
-            if urge == CoalesceReason::LogPressure && !self.disk_space.is_store_full() {
-                self.set_held_chunks_aside();
-            }
             self.coalesce_state.is_active.set(false);
             self.coalesce_state.idle_tick_and_image_budget.set((self.handle.periodic_ticks(), 0));
+            if urge == CoalesceReason::LogPressure && !self.disk_space.is_store_full() {
+                self.set_held_chunks_aside();
+                if self.coalesce_beside_held_groups().await? {
+                    self.background_loop_wakeup.set();
+                }
+            }
         }
         Ok(())
     }
@@ -266,7 +270,8 @@ impl<S: Storage> Shard<S> {
     /// Coalesces all records in the oldest full chunk, and retires it. Returns false if that is not possible yet.
     pub(super) async fn coalesce_oldest_chunk(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
-        let mut limits = self.coalescible_lsns_by_group(&chunk, OutOfOrderRecords::Retained);
+        let ranges = chunk.lsn_ranges();
+        let mut limits = self.coalescible_lsns_by_group(&ranges, OutOfOrderRecords::Retained);
         if limits.is_err() {
             self.set_held_chunks_aside();
         }
@@ -276,7 +281,7 @@ impl<S: Storage> Shard<S> {
             self.drop_out_of_order_records();
             let is_finished = Some(chunk.generation) < self.writes.partial_batch_generation();
             limits = self.coalescible_lsns_by_group(
-                &chunk,
+                &ranges,
                 if is_finished { OutOfOrderRecords::Dropped } else { OutOfOrderRecords::Retained },
             );
         }
@@ -309,21 +314,31 @@ impl<S: Storage> Shard<S> {
             return Ok(false);
         }
         let most_images = if let CoalesceReason::Opportunistic(most) = reason { most } else { usize::MAX };
-        let (pages, applied) = self.pages_to_coalesce(&chunk, &limits).await?;
         let generation = chunk.generation;
-        drop(chunk);
-        if self.update_pages(pages, applied, most_images, PageImageWritePriority::Low).await?
-            == PageUpdateOutcome::Incomplete
+        if !self.coalesce_groups(chunk, &limits, most_images).await? || !self.prepare_to_retire_chunks().await
         {
-            return Ok(false);
-        }
-        self.disk_space.set_store_full(false);
-        self.forget_records_of_segments_behind_images(limits.keys());
-        if !self.prepare_to_retire_chunks().await {
             return Ok(false);
         }
         self.log.retire(generation);
         self.recycle_retired_chunks();
+        Ok(true)
+    }
+
+    /// Coalesces the records that the groups in `limits` have in a chunk, and returns whether that is complete.
+    pub(super) async fn coalesce_groups(
+        &self,
+        chunk: Rc<Chunk>,
+        limits: &CoalesceLsnByGroup,
+        most_images: usize,
+    ) -> Result<bool, ShardError> {
+        let (pages, applied) = self.pages_to_coalesce(&chunk, limits).await?;
+        drop(chunk);
+        let outcome = self.update_pages(pages, applied, most_images, PageImageWritePriority::Low).await?;
+        if outcome == PageUpdateOutcome::Incomplete {
+            return Ok(false);
+        }
+        self.disk_space.set_store_full(false);
+        self.forget_records_of_segments_behind_images(limits.keys());
         Ok(true)
     }
 
@@ -398,18 +413,18 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns the LSN up to which each protection group with records in the log chunk may be coalesced, or the reason
+    /// Returns the LSN up to which each protection group in a log chunk's `ranges` may be coalesced, or the reason
     /// why some of those records cannot be coalesced yet.
     ///
     /// A segment that is behind the other segments in the shard does not block their coalescing. It receives their page
     /// images, and continues from the LSN of those images.
-    fn coalescible_lsns_by_group(
+    pub(super) fn coalescible_lsns_by_group(
         &self,
-        chunk: &Chunk,
+        ranges: &[(PgId, Lsn, Lsn)],
         waiting: OutOfOrderRecords,
     ) -> Result<CoalesceLsnByGroup, CoalesceBlocker> {
         let mut limits = CoalesceLsnByGroup::new();
-        for (pg, _, high) in chunk.lsn_ranges() {
+        for &(pg, _, high) in ranges {
             let Some(best) = self.highest_scl(pg, high, waiting)? else { continue };
             // Records above this were truncated by a recovery, or were never acknowledged by any node.
             let needed = high.min(best);
@@ -489,11 +504,12 @@ impl<S: Storage> Shard<S> {
     /// Returns the pages that must be written to coalesce a log chunk. Also returns, for each protection group, the LSN
     /// of its last valid record in the chunk, up to which its pages will then be current.
     ///
-    /// Later chunks can hold records with lower LSNs, after a repair or when a gap was filled late. The pages of those
-    /// records are included, because the applied LSN cannot advance without them.
+    /// Other chunks can hold records with lower LSNs: earlier ones that are held, and later ones after a repair or when
+    /// a gap was filled late. The pages of those records are included, because the applied LSN cannot advance
+    /// without them.
     async fn pages_to_coalesce(
         &self,
-        chunk: &std::rc::Rc<Chunk>,
+        chunk: &Rc<Chunk>,
         limits: &CoalesceLsnByGroup,
     ) -> Result<(BTreeMap<PageId, PageImageLsnTarget>, BTreeMap<PgId, Lsn>), ShardError> {
         let mut applied: BTreeMap<PgId, Lsn> = BTreeMap::new();
@@ -529,13 +545,17 @@ impl<S: Storage> Shard<S> {
             let last = applied.entry(pg).or_insert(entry.lsn);
             *last = entry.lsn.max(*last);
         }
-        for later in self.log.chunks().into_iter().filter(|later| later.generation > chunk.generation) {
+        for other in self.log.chunks().into_iter().filter(|other| other.generation != chunk.generation) {
             let is_lower = |pg: &PgId, low: Lsn| applied.get(pg).is_some_and(|last| low <= *last);
-            if !later.lsn_ranges().iter().any(|(pg, low, _)| is_lower(pg, *low)) {
+            let is_later = other.generation > chunk.generation;
+            let is_needed = |&(pg, low, high): &(PgId, Lsn, Lsn)| {
+                is_lower(&pg, low) && (is_later || !self.is_group_coalesced(pg, high))
+            };
+            if !other.lsn_ranges().iter().any(is_needed) {
                 continue;
             }
             yield_now().await;
-            for (count, entry) in (1_usize..).zip(self.log.index_entries(&later).await?) {
+            for (count, entry) in (1_usize..).zip(self.log.index_entries(&other).await?) {
                 if count.is_multiple_of(ENTRIES_PER_YIELD) {
                     yield_if_time_slice_used().await;
                 }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use redoubt_io::Storage;
+use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{Address, CatchUpEvent, ControlState, RequestId, SegmentCore};
 
 use super::create::store_file_name;
@@ -43,7 +44,7 @@ impl<S: Storage> Shard<S> {
         handle: ShardHandle,
         outbound: Box<dyn OutboundTransport>,
     ) -> Result<Self, ShardError> {
-        let (shard, slot_health) = Self::load(storage, options, handle, outbound).await?;
+        let (shard, slot_health) = Self::load(storage, options, handle, outbound, "pages/lost").await?;
         if slot_health == SlotHealth::Lost {
             shard.check_lost_slot_is_repairable()?;
         }
@@ -67,12 +68,14 @@ impl<S: Storage> Shard<S> {
         Ok(shard)
     }
 
-    /// Reads a shard's state from disk.
+    /// Reads a shard's state from disk. A lost store gets a placeholder, in a file whose name begins with
+    /// `placeholder_prefix`.
     pub(super) async fn load(
         storage: Rc<S>,
         options: ShardOptions,
         handle: ShardHandle,
         outbound: Box<dyn OutboundTransport>,
+        placeholder_prefix: &str,
     ) -> Result<(Self, SlotHealth), ShardError> {
         let (identity, has_slots) =
             ShardIdentity::read_with_slots_flag(&*storage).await?.ok_or(ShardError::NotFound)?;
@@ -85,7 +88,7 @@ impl<S: Storage> Shard<S> {
         restore_lost_control_state(&mut memories, &identity);
         let mut nodes = Vec::new();
         for slot in 0..identity.store_count {
-            nodes.push(open_node(&*storage, &identity, slot, &memories, &options).await?);
+            nodes.push(open_node(&*storage, &identity, slot, &memories, &options, placeholder_prefix).await?);
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
         restore_segments(&log, &mut scanned, &nodes, &memories).await?;
@@ -191,14 +194,17 @@ impl<S: Storage> Shard<S> {
     /// Whether every record of a log chunk is included in the durable page images of each storage node that shares this
     /// shard.
     pub(super) fn is_fully_coalesced(&self, chunk: &crate::log::ring::Chunk) -> bool {
-        chunk.lsn_ranges().iter().all(|(pg, _, high)| {
-            self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.is_segment_retired(*pg)).all(
-                |node| {
-                    let segment = node.segment_by_group.borrow().get(pg).copied();
-                    segment.is_none_or(|segment| node.store.borrow().applied_lsn(segment) >= *high)
-                },
-            )
-        })
+        chunk.lsn_ranges().into_iter().all(|(pg, _, high)| self.is_group_coalesced(pg, high))
+    }
+
+    /// Whether a group's records up to `lsn` are in the durable page images of each node that needs them.
+    pub(super) fn is_group_coalesced(&self, pg: PgId, lsn: Lsn) -> bool {
+        self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.is_segment_retired(pg)).all(
+            |node| {
+                let segment = node.segment_by_group.borrow().get(&pg).copied();
+                segment.is_none_or(|segment| node.store.borrow().applied_lsn(segment) >= lsn)
+            },
+        )
     }
 }
 
@@ -247,6 +253,7 @@ async fn open_node<S: Storage>(
     slot: usize,
     recovered: &[RecoveredNode],
     options: &ShardOptions,
+    placeholder_prefix: &str,
 ) -> Result<Node<S>, ShardError> {
     let (id, store_id) = identity.nodes[slot];
     let device = storage.open_pages(&store_file_name(id, store_id)).await?;
@@ -268,7 +275,7 @@ async fn open_node<S: Storage>(
         Ok(store) if store.commit_sequence() >= required => Ok(Node::new(id, slot, store)),
         Ok(_) | Err(StoreError::Lost(_)) => {
             // This is only a placeholder. The real replacement is copied from a peer's store, under a new ID.
-            let device = storage.open_pages(&format!("pages/lost-{}", id.get())).await?;
+            let device = storage.open_pages(&format!("{placeholder_prefix}-{}", id.get())).await?;
             let store = PageStore::create(device, store_id, options.store_options()).await?;
             let node = Node::new(id, slot, store);
             node.needs_rebuild.set(true);

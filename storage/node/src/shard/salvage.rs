@@ -50,8 +50,11 @@ impl<S: Storage> SalvagedShard<S> {
     /// As [`Shard::open`].
     pub async fn open(storage: Rc<S>, cipher: Option<Cipher>) -> Result<Self, ShardError> {
         let options = ShardOptions { cipher, ..ShardOptions::default() };
+        // No running shard creates such a file, so a read-only storage keeps it in memory.
+        let placeholder_prefix = "pages/salvage";
         let (shard, _) =
-            Shard::load(storage, options, ShardHandle::default(), Box::new(NullOutbound)).await?;
+            Shard::load(storage, options, ShardHandle::default(), Box::new(NullOutbound), placeholder_prefix)
+                .await?;
         Ok(Self(Rc::new(shard)))
     }
 }

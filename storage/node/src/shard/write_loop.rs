@@ -102,6 +102,9 @@ impl<S: Storage> Shard<S> {
                 return Err(error);
             }
             self.tick_catch_up();
+            if self.log.appended_bytes() > appended_before || self.writes.is_waiting_for_space() {
+                self.report_credit();
+            }
             self.report_held_log();
             self.report_disk_full();
             self.report_log_fill();

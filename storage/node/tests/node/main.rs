@@ -2,6 +2,7 @@
 //! shards.
 
 mod control_state;
+mod held_groups;
 mod log_bytes;
 mod log_recycling;
 mod lost_stores;

@@ -51,6 +51,21 @@ impl OutboundTransport for CollectingOutbound {
     }
 }
 
+/// The source of a writer that sends all its messages itself.
+struct NoBatches;
+
+impl redoubt_node::BatchSource for NoBatches {
+    fn fetch_batches(&self, _max_bytes: usize, _messages: &mut Vec<Message>) -> bool {
+        false
+    }
+
+    fn read_floor(&self) -> Lsn {
+        Lsn::ZERO
+    }
+
+    fn request_vdl_and_read_floor(&self, _lsn: Lsn) {}
+}
+
 /// A test harness with six nodes in one shard. The harness acts as their writer.
 pub struct ShardHarness {
     pub storage: CrashSimStorage,
@@ -74,6 +89,8 @@ pub struct ShardHarness {
     /// The SCL that each segment has acknowledged.
     scls: [Lsn; NODES as usize],
     responses: Vec<Message>,
+    /// The last credit that the shard has reported.
+    pub credit: Option<redoubt_protocol::LogCredit>,
     /// The error with which the shard stopped, if it has.
     pub exit_error: Option<ShardError>,
 }
@@ -148,6 +165,7 @@ impl ShardHarness {
             is_paused: false,
             scls: [Lsn::ZERO; NODES as usize],
             responses: Vec::new(),
+            credit: None,
             exit_error: None,
         };
         nodes.start(true);
@@ -209,7 +227,8 @@ impl ShardHarness {
             }
         }
         self.responses = std::mem::take(&mut *self.outbound.0.borrow_mut());
-        for message in &self.responses {
+        for message in self.responses.iter().filter(|message| message.address().pg == PG) {
+            self.credit = redoubt_protocol::LogCredit::from_message(message).or(self.credit);
             let scl = match message {
                 Message::AppendAck(ack) => ack.scl,
                 Message::HistoryWritten(written) => written.scl,
@@ -247,6 +266,11 @@ impl ShardHarness {
         })
     }
 
+    /// Makes the shard send its notices to the writer, until the next restart.
+    pub fn listen_for_notices(&self) {
+        self.handle.set_batch_source(WRITER, Arc::new(NoBatches));
+    }
+
     /// Sends the shard a message from the writer.
     pub fn send(&mut self, message: Message) {
         self.handle.send(WRITER, message);
@@ -277,6 +301,11 @@ impl ShardHarness {
     /// Returns the SCL that a node has acknowledged.
     pub fn scl(&self, node: usize) -> Lsn {
         self.scls[node]
+    }
+
+    /// Returns the total size of the records above `lsn`.
+    pub fn record_bytes_above(&self, lsn: Lsn) -> u64 {
+        self.records[lsn.get() as usize..].iter().map(|record| record.bytes().len() as u64).sum()
     }
 
     /// Returns the LSN that a write quorum has acknowledged. In these tests every record ends a mini-transaction.

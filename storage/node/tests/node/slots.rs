@@ -193,3 +193,23 @@ fn slots_are_encrypted() {
         assert_eq!(nodes.status(0).volume_epoch.get(), 3);
     }
 }
+
+/// A recovery may have to copy that much to a node whose disk is full.
+#[test]
+fn the_reserve_takes_all_records_that_the_credit_allows() {
+    for (item_bytes, records_per_batch) in [(1, 2000), (6000, 10)] {
+        let mut nodes = ShardHarness::with_options(32, 1, |options| options.chunk_bytes = 4 << 20);
+        nodes.omits_vdl = true;
+        nodes.listen_for_notices();
+        nodes.append_record(0, 100, &[0], false);
+        nodes.storage.set_max_log_files(Some(3));
+        nodes.restart(0);
+        nodes.request_status(0, USE_DISK_RESERVE_REQUEST_ID);
+        let credit = nodes.credit.expect("it was reported");
+        let first = nodes.last_lsn;
+        while nodes.record_bytes_above(first) < credit.max_record_bytes(nodes.last_lsn.get() - first.get()) {
+            nodes.append_batch(records_per_batch, item_bytes);
+        }
+        assert_eq!((nodes.scl(0), nodes.counters().chunks_in_use), (nodes.last_lsn, 3), "{item_bytes}");
+    }
+}

@@ -228,6 +228,22 @@ fn unacknowledged_bytes_are_limited() {
 }
 
 #[test]
+fn the_smallest_credit_limits_the_bytes_on_disk() {
+    let start = WriterStart { lsn_allocation_limit: 1 << 30, max_unacked_bytes: 32 << 20, ..writer_start() };
+    let mut core = WriterCore::open(start);
+    // Each row adds a credit, and then gives the most megabytes that a number of records may have.
+    for (disk_mb, copy_count, records, most_mb) in
+        [(900, 6, 1, 32), (34, 1, 1, 31), (34, 1, 500_000, 16), (52, 6, 1, 8), (900, 1, 1, 8), (0, 1, 1, 2)]
+    {
+        core.on_credit(crate::LogCredit { disk_bytes: disk_mb << 20, copy_count });
+        let budget = core.reserve_append_budget(1, 1).expect("the first one always passes");
+        let allows = |megabytes: u64| core.can_allocate(records, (megabytes << 20) - 100);
+        assert!(allows(most_mb) && !allows(most_mb + 2), "{disk_mb} MB, {records} records");
+        core.release_unused_budget(budget);
+    }
+}
+
+#[test]
 fn records_accumulate_in_one_batch_until_it_is_sent() {
     let mut core = writer();
     append(&mut core, &[1]);

@@ -61,7 +61,7 @@ enum LatencyProbePhase {
 
 #[derive(Debug)]
 pub(super) struct BulkWriteWindow {
-    max_bytes: u64,
+    pub(super) max_bytes: u64,
     probes: VecDeque<WriteLatencyProbe>,
     bytes_per_s: u64,
     /// The lowest unloaded write latency measured in the previous period and in the current one.

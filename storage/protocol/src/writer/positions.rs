@@ -73,9 +73,27 @@ impl WriterCore {
         Backlog { last_lsn: self.last_lsn, bytes: self.unacked_bytes }
     }
 
-    /// The limit on [`WriterCore::unacked_bytes`].
+    /// The limit on [`WriterCore::unacked_bytes`]. It is lower if the records are many and short.
     pub fn max_unacked_bytes(&self) -> u64 {
-        self.max_unacked_bytes
+        self.max_bytes_of_records(0)
+    }
+
+    /// The limit on the total size of `record_count` records above VDL.
+    #[inline]
+    pub(super) fn max_bytes_of_records(&self, record_count: u64) -> u64 {
+        let by_credit = self.credit.map_or(u64::MAX, |credit| credit.max_record_bytes(record_count));
+        self.max_unacked_bytes.min(by_credit)
+    }
+
+    /// Handles a node's credit. The smallest one applies for the rest of the writer's life, because a recovery may need
+    /// any node.
+    pub fn on_credit(&mut self, credit: crate::LogCredit) {
+        self.credit = self.credit.into_iter().chain([credit]).min_by_key(|credit| credit.max_record_bytes(0));
+    }
+
+    /// Whether any node has reported a credit. Such a node also reports how much of its log the read floor holds.
+    pub fn has_credit(&self) -> bool {
+        self.credit.is_some()
     }
 
     /// The number of protection groups.
