@@ -254,6 +254,7 @@ fn update_sequence_row(
     kind: SequenceUpdate,
     make: impl FnOnce(SequenceRow) -> PgResult<SequenceRow>,
 ) -> PgResult<()> {
+    env.scope.check_may_act_on_temp(sequence, "access")?;
     session.instance.recover_sequences()?;
     session.txns().space().pool().throttle()?;
     let (heap, logged_ahead) = (env.scope.open_heap(sequence)?, &session.instance.prelogged_sequences);

@@ -135,7 +135,7 @@ impl StatementScope<'_> {
     /// Fails if a page cannot be written.
     pub fn create_new_heap(&self, table: Oid) -> PgResult<Arc<Heap>> {
         let relation = self.reopen_relation(table)?;
-        self.tx.check_not_other_session_temp(self, &relation)?;
+        self.check_may_act_on_temp(&relation, "alter")?;
         self.open_heap_by_rel_node(
             Ddl::new(self.store(), &self.search_path).create_new_storage(table)?,
             &relation,

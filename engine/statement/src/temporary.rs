@@ -158,15 +158,23 @@ impl Transaction<'_> {
         scope: &StatementScope<'_>,
         relation: &redoubt_catalog::Relation,
     ) -> PgResult<()> {
-        if !relation.persistence.is_temporary() || scope.session_temp_schema() == Some(relation.namespace) {
-            return Ok(());
-        }
-        let message = "cannot access temporary tables of other sessions";
-        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+        scope.check_may_act_on_temp(relation, "access")
     }
 }
 
 impl StatementScope<'_> {
+    /// Rejects another session's temporary table. `action` is the verb for the message.
+    ///
+    /// # Errors
+    /// `0A000` if the table belongs to another session.
+    pub fn check_may_act_on_temp(&self, relation: &redoubt_catalog::Relation, action: &str) -> PgResult<()> {
+        if !relation.persistence.is_temporary() || self.session_temp_schema() == Some(relation.namespace) {
+            return Ok(());
+        }
+        let message = format!("cannot {action} temporary tables of other sessions");
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    }
+
     /// The session's temporary schema, if it has one.
     pub fn session_temp_schema(&self) -> Option<Oid> {
         self.temporary_schema

@@ -39,6 +39,7 @@ pub fn cluster_table(
     }
     let scope = StatementScope::current(tx)?;
     check_may_maintain(&scope, &table)?;
+    scope.check_may_act_on_temp(&table, "cluster")?;
     if table.kind != RelKind::ToastTable {
         check_not_system(&table)?;
     }

@@ -61,6 +61,7 @@ fn define_index(
     create: &CreateIndex,
 ) -> PgResult<Option<Oid>> {
     let scope = StatementScope::current(tx)?;
+    scope.check_may_act_on_temp(&table, "create indexes on")?;
     check_column_count(create.columns.len() + create.include.len())?;
     let method = &resolve_index_method(&scope, create)?;
     let columns = IndexColumns::resolve(&scope, &table, method, create)?;

@@ -228,6 +228,8 @@ impl ReindexOptions {
     }
 
     fn rebuild_one_index(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+        StatementScope::current(tx)
+            .and_then(|scope| scope.check_may_act_on_temp(&*scope.relation(table)?, "reindex"))?;
         if tx.is_writing_table(table) {
             return Err(in_use_error("REINDEX INDEX", &StatementScope::current(tx)?.relation(index)?.name));
         }

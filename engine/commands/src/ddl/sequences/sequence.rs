@@ -156,6 +156,7 @@ pub(crate) fn restart_sequence(scope: &StatementScope<'_>, sequence: &Relation) 
 }
 
 fn read_sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
+    scope.check_may_act_on_temp(sequence, "access")?;
     let heap = scope.open_heap(sequence)?;
     let mut found = FetchBuf::default();
     if !heap.fetch_ignoring_visibility(SEQUENCE_ROW_TID, &mut found)? {

@@ -52,6 +52,7 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
         let message = format!("\"{}\" is not an index", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
+    StatementScope::current(tx)?.check_may_act_on_temp(&relation, "alter")?;
     check_not_in_use(tx, &relation, "ALTER TABLE")?;
     check_no_pending_detach(tx, &relation)?;
     alter.commands.iter().try_for_each(|command| check_relkind(command, &relation))?;

@@ -120,10 +120,7 @@ fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<
 fn check_truncatable(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_may_truncate(&scope, table)?;
-    if table.persistence.is_temporary() && scope.session_temp_schema() != Some(table.namespace) {
-        let message = "cannot truncate temporary tables of other sessions";
-        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
-    }
+    scope.check_may_act_on_temp(table, "truncate")?;
     check_not_in_use(tx, table, "TRUNCATE")
 }
 
