@@ -23,6 +23,25 @@ fn a_reader_audits_its_sessions_and_shows_its_buffers() {
 }
 
 #[test]
+fn a_reader_has_no_pages_of_the_writers_temporary_tables() {
+    let cluster = Cluster::start(1, &[]);
+    let _owner = cluster.connect_writer().with_setup_sql(
+        "CREATE TEMP TABLE t (id serial PRIMARY KEY, doc text); INSERT INTO t (doc) VALUES ('x'); ANALYZE t",
+    );
+    cluster.wait_for_readers();
+    let mut reader = cluster.connect_reader();
+    reader.assert_result(
+        "SELECT count(*), sum(pg_total_relation_size(oid) + pg_relation_size(oid)) FROM pg_class WHERE relpersistence = 't'",
+        "5|0",
+    );
+    reader.run("SELECT pg_database_size(current_database()); TABLE pg_sequences; TABLE pg_statio_all_tables");
+    reader.assert_result(
+        "SELECT * FROM pg_temp_1.t WHERE id = 1",
+        "0A000 cannot access temporary tables of other sessions",
+    );
+}
+
+#[test]
 fn a_reader_is_a_hot_standby() {
     let cluster = Cluster::start(1, &[]);
     let mut writer =

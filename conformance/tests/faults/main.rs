@@ -8,6 +8,7 @@ mod pairs;
 mod retention;
 mod single_faults;
 mod steps;
+mod temporary_tables;
 
 use redoubt_conformance::{report_skipped, scratch_dir};
 use std::fs::{self, File};

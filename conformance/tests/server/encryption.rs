@@ -69,6 +69,7 @@ fn plaintext_locations(home: &DataDir) -> BTreeSet<&'static str> {
         session.run("SET work_mem = 64; BEGIN; DECLARE c CURSOR FOR TABLE t ORDER BY 2; MOVE c;"),
         "00000"
     );
+    assert_eq!(session.run("CREATE TEMP TABLE own AS TABLE t;"), "00000");
     let (digest, pages) = (server.psql(DIGEST_QUERY), home.dir.join("volume/pages"));
     let has_images = |file: fs::DirEntry| file.metadata().is_ok_and(|file| file.len() > 5 << 20);
     while !fs::read_dir(&pages).expect("a folder").flatten().all(has_images) {
@@ -79,14 +80,15 @@ fn plaintext_locations(home: &DataDir) -> BTreeSet<&'static str> {
     for open in fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").flatten() {
         let name = fs::read_link(open.path()).unwrap_or_default().display().to_string();
         if name.ends_with("(deleted)") || name.contains("file_cache/pages") {
-            places.push((
-                if name.contains("pgsql_tmp") { "temporary file" } else { "file cache" },
-                open.path(),
-            ));
+            let kinds = [("pgsql_tmp/tables", "temporary table"), ("pgsql_tmp", "temporary file")];
+            let kind = kinds.into_iter().find(|(part, _)| name.contains(part));
+            places.push((kind.map_or("file cache", |(_, kind)| kind), open.path()));
         }
     }
     let shown = places.into_iter().filter(|(_, path)| has_secret(path)).map(|(name, _)| name).collect();
     assert_eq!(session.run("MOVE ALL c;"), "00000");
+    assert_eq!(session.run(&format!("{} t;", DIGEST_QUERY.replace("FROM t", "FROM own"))), "00000");
+    assert_eq!(session.last_output, [digest.as_str()]);
     server.kill();
     assert_eq!(home.start("").psql(DIGEST_QUERY), digest);
     shown
@@ -96,7 +98,7 @@ fn plaintext_locations(home: &DataDir) -> BTreeSet<&'static str> {
 fn no_row_is_stored_on_disk_in_plaintext() {
     assert_eq!(
         plaintext_locations(&DataDir::new(&[])),
-        ["anywhere", "file cache", "log", "pages", "temporary file"].into()
+        ["anywhere", "file cache", "log", "pages", "temporary file", "temporary table"].into()
     );
     assert_eq!(plaintext_locations(&DataDir::new(&[&new_key()])), [].into());
 }

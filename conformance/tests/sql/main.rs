@@ -40,6 +40,7 @@ mod sort_orders;
 mod spatial;
 mod statement_texts;
 mod temporary;
+mod temporary_storage;
 mod unrelated_objects;
 mod unsupported_18;
 mod value_limits;

@@ -4,3 +4,4 @@ mod copies;
 mod directory;
 mod pool;
 mod space;
+mod temporary;
