@@ -14,6 +14,7 @@ pub(crate) mod nodes;
 mod probes;
 pub(crate) mod process_control;
 pub(crate) mod reachability;
+pub(crate) mod restart;
 pub(crate) mod status;
 pub(crate) mod upgrade;
 

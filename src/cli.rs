@@ -59,6 +59,8 @@ enum Command {
     Start(start::StartArguments),
     /// Stops all processes of a directory. Members on other machines keep running.
     Stop(stop_reload::StopArguments),
+    /// Restarts a running cluster's members one at a time, to apply changed settings. Clients stay connected.
+    Restart(stop_reload::RestartArguments),
     /// Reports whether a cluster is healthy, what is wrong, and how to fix it.
     ///
     /// Like pg_ctl, it exits with 3 if nothing is running in the directory, and with 4 if the directory has no cluster.
@@ -159,6 +161,7 @@ fn dispatch(command: Command) -> Result<ExitCode> {
     let done = match command {
         Command::Start(arguments) => start::run(arguments),
         Command::Stop(arguments) => stop_reload::stop(arguments),
+        Command::Restart(arguments) => stop_reload::restart(&arguments),
         Command::Status(arguments) => return status::run(&arguments),
         Command::Reload(arguments) => stop_reload::reload(arguments),
         Command::Backup(arguments) => backups::run(backups::Arguments::Create(arguments)),

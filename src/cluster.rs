@@ -12,6 +12,7 @@ pub(crate) mod manifests;
 pub(crate) mod progress_wait;
 mod replay;
 pub(crate) mod restart;
+mod returning;
 mod router;
 mod router_client;
 pub(crate) mod scaling;

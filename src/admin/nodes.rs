@@ -1,5 +1,6 @@
 //! `redoubt ctl node`: manages which storage nodes of a multi-machine cluster store segments.
 
+use crate::datadir::endpoints;
 use crate::datadir::joining::Machine;
 use crate::datadir::members::NodeEntry;
 use crate::datadir::registry::Registry;
@@ -8,6 +9,8 @@ use crate::error::{Error, Result};
 use redoubt_client::{MirroredMetadata, SegmentPlacement};
 use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// How often `drain` polls the writer's progress.
@@ -45,6 +48,18 @@ impl RegisteredMember {
             registry.instance_ids().map(|id| Self::Instance { id, name: registry.member_name(false, id) });
         Ok(nodes.chain(instances).collect())
     }
+}
+
+/// Returns the zone of each machine that has storage nodes, or `None` for a machine whose nodes are in several zones.
+pub(crate) fn zones_by_address(machine: &Machine) -> Result<BTreeMap<IpAddr, Option<char>>> {
+    let store = machine.connect()?;
+    let mut zones = BTreeMap::new();
+    for node in Registry::read(&store)?.nodes {
+        if let Some(address) = endpoints::read_node_ip(&store, node.node_id())? {
+            zones.entry(address).or_insert(Some(node.zone)).take_if(|known| *known != node.zone);
+        }
+    }
+    Ok(zones)
 }
 
 pub(crate) struct NodeRow {

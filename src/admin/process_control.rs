@@ -1,6 +1,7 @@
 //! `redoubt stop` and `reload`: sends signals to the processes that run in a data directory.
 
 use crate::admin::status::Status;
+use crate::backup::archiving;
 use crate::datadir::control;
 use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::options::ServerOptions;
@@ -22,6 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// later kinds until it exits, so `waits` = false skips only the wait for the last kind.
 pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
     let (mut processes, begun) = (find_processes(dir)?, Instant::now());
+    let earlier_gap = archiving::unarchived_stop_time(dir);
     mark_writer_as_supervised(dir, &mut processes);
     if is_immediate {
         processes.iter().try_for_each(|process| process.signal(Signal::KILL))?;
@@ -45,6 +47,15 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
             }
             std::thread::park_timeout(POLL_INTERVAL);
         }
+    }
+    // On several machines, a writer elsewhere may have closed a gap that an earlier stop left.
+    let gap = archiving::unarchived_stop_time(dir);
+    let is_stale = gap == earlier_gap && matches!(Topology::detect(dir), Ok(Topology::MultiMachine(_)));
+    if waits && gap.is_some() && !is_stale {
+        tracing::warn!(
+            "the last commits could not be archived, and a restore would lack them; see the server's log. \
+             The next writer archives them"
+        );
     }
     Ok(())
 }

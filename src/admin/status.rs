@@ -109,13 +109,20 @@ impl Status {
         Ok(status)
     }
 
-    /// For a multi-machine cluster, adds the members listed in the metadata store, if the store is reachable.
-    pub(crate) fn with_registered_members(self, topology: &Topology) -> Self {
+    /// For a multi-machine cluster, adds the members listed in the metadata store, and the instances' zones, if the
+    /// store is reachable.
+    pub(crate) fn with_registered_members(mut self, topology: &Topology) -> Self {
         let members = topology.machine().and_then(|machine| {
             RegisteredMember::list_all(machine)
                 .inspect_err(|error| tracing::warn!(%error, "could not list the members"))
                 .ok()
         });
+        if let Some(machine) = topology.machine().filter(|_| members.is_some()) {
+            let zones = super::nodes::zones_by_address(machine).unwrap_or_default();
+            for instance in self.instances.iter_mut().flatten() {
+                instance.zone = instance.address.and_then(|address| *zones.get(&address)?);
+            }
+        }
         Self { members, ..self }
     }
 

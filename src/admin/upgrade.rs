@@ -88,6 +88,11 @@ pub(crate) fn check_needs_no_stop(dir: &Path) -> Result<()> {
     check_binary_compatible(&binary, &owner.formats).map(drop)
 }
 
+/// Whether the running members have the formats of this binary.
+pub(super) fn runs_this_release(dir: &Path) -> Result<bool> {
+    Ok(fetch_supervisor_info(dir, None)?.formats == current_format_versions())
+}
+
 /// Upgrades the storage nodes, then the readers, then the writer. Each member is upgraded before its supervisor. Stops
 /// at the first member that does not come back. Members complete a requested restart on their own, so this command can
 /// be killed at any point and repeated.
@@ -293,18 +298,32 @@ impl RollingUpgrade<'_> {
 
     fn upgrade_instances(&self, mut instances: Vec<Member>, have_own_supervisors: bool) -> Result<()> {
         instances.sort_by_key(|member| member.role == Role::Writer);
-        for old in instances {
-            self.upgrade_instance(&old)?;
+        for old in &instances {
+            self.step_down(old, None)?;
             // By now its instance is a reader if possible, so a slow restart of the router causes no failover.
             if have_own_supervisors {
                 self.upgrade_supervisor(Some(old.id))?;
             }
             (self.on_event)(UpgradeEvent::Upgraded(&old.name()))?;
         }
+        instances.last().map_or(Ok(()), |old_writer| self.switch_back_if_preferred(old_writer))
+    }
+
+    /// Makes the former writer the writer again if its successor has a higher promotion tier.
+    fn switch_back_if_preferred(&self, old: &Member) -> Result<()> {
+        let members = self.fetch_members().unwrap_or_default();
+        let back = members.iter().find(|member| member.id == old.id && member.role == Role::Reader);
+        let writer = members.iter().find(|member| member.role == Role::Writer);
+        let Some((back, writer)) = back.zip(writer) else { return Ok(()) };
+        if writer.promotion_tier() > back.promotion_tier() {
+            self.step_down(writer, Some(back.id))?;
+        }
         Ok(())
     }
 
-    fn upgrade_instance(&self, old: &Member) -> Result<()> {
+    /// Makes an instance hand over its sessions and restart. A writer hands them to `successor`, or else to the best
+    /// reader.
+    fn step_down(&self, old: &Member, successor: Option<u16>) -> Result<()> {
         let mut refused_at = None;
         let role = loop {
             let members = self.wait_until_started(old, None)?;
@@ -312,7 +331,7 @@ impl RollingUpgrade<'_> {
             let asked = match current.role == Role::Writer
                 && members.iter().any(|member| member.role == Role::Reader)
             {
-                true => cluster::failover(self.dir, None).map(drop),
+                true => cluster::failover(self.dir, successor).map(drop),
                 false => cluster::restart_instance(self.dir, old.id),
             };
             match asked {

@@ -24,7 +24,7 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// The configuration files that are archived along with the volume. Encryption keys are not archived.
 pub(crate) const ARCHIVED_CONFIG_FILES: [&str; 4] =
@@ -138,6 +138,11 @@ pub(crate) fn open(place: &str, source: ArchiveListingSource) -> Result<Archive>
     Ok(Archive::open(&location?, source)?)
 }
 
+/// Returns when a writer in this directory stopped without having archived all of its log, unless it has caught up since.
+pub(crate) fn unarchived_stop_time(directory: &Path) -> Option<SystemTime> {
+    fs::metadata(directory.join(UNARCHIVED_LOG_MARKER_FILE)).ok()?.modified().ok()
+}
+
 /// Returns a warning, with the reason, if the archive of `place` is known to be missing some of its cluster's commits.
 pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<String> {
     let last = fs::read_to_string(Path::new(place).join(UNARCHIVED_LOG_MARKER_FILE))
@@ -160,8 +165,8 @@ pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<
 
 /// Returns whether a paused cluster should start a writer so that the archive can catch up.
 pub(crate) fn needs_writer_for_archiving(directory: &Path) -> bool {
-    let left = fs::metadata(directory.join(UNARCHIVED_LOG_MARKER_FILE)).and_then(|file| file.modified());
-    left.is_ok_and(|left| !left.elapsed().is_ok_and(|since| since < ARCHIVING_RESUME_DELAY))
+    unarchived_stop_time(directory)
+        .is_some_and(|left| !left.elapsed().is_ok_and(|since| since < ARCHIVING_RESUME_DELAY))
 }
 
 /// Makes the storage nodes retain the log that earlier writers have not archived. A writer must call this before its
@@ -250,6 +255,8 @@ pub(crate) fn stop_archiver(stop: StopReason) {
             directory::write_durably(&directory.join(UNARCHIVED_LOG_MARKER_FILE), &last.to_string())
         {
             tracing::warn!(%error, "could not write \"{UNARCHIVED_LOG_MARKER_FILE}\"");
+            // An empty file needs no block of a full disk, and is enough for `redoubt stop` and the status.
+            let _logged_above = fs::File::create(directory.join(UNARCHIVED_LOG_MARKER_FILE));
         }
     } else if !is_done {
         tracing::warn!("the archive has every commit, but the server's shutdown is not recorded in it");

@@ -1,5 +1,5 @@
 //! Suggestions for mistyped commands. clap's own suggestions are not enough: it compares a word only with the commands
-//! at the same level, and so suggests `restore` for `restart`.
+//! at the same level, and so suggests nothing for `shutdown`.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -11,7 +11,6 @@ const COMMAND_HINTS: &[(&[&str], &str)] = &[
         &["init", "initdb"],
         "the first 'redoubt start -D DIR' makes the directory; for several machines, see 'redoubt cluster init'",
     ),
-    (&["restart"], "use 'redoubt stop', then 'redoubt start', or your service manager"),
     (&["run", "serve", "server", "up"], "try 'redoubt start'"),
     (&["shutdown", "kill", "down"], "try 'redoubt stop'"),
     (&["basebackup"], "try 'redoubt backup'"),

@@ -169,7 +169,8 @@ fn format_summary(status: &Status, writer: &WriterStatus) -> String {
 fn format_tables(status: &Status) -> Vec<String> {
     let mut tables = Vec::new();
     if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
-        let header = ["instance", "role", "pid", "port", "LSN", "lag", "connections"];
+        let header =
+            ["instance", "role", "pid", "port", "LSN", "lag", "connections", "tier", "machine", "zone"];
         tables.push(output::format_table(header, instances.iter().map(instance_row)));
     }
     if !status.nodes.is_empty() {
@@ -218,7 +219,7 @@ fn describe_fault_tolerance(
     }
 }
 
-fn instance_row(member @ Member { role, pid, port, lag_us, connections, .. }: &Member) -> [String; 7] {
+fn instance_row(member @ Member { role, pid, port, lag_us, connections, .. }: &Member) -> [String; 10] {
     let (role, lag) = (format!("{role:?}").to_lowercase(), format!("{:.1} ms", *lag_us as f64 / 1e3));
     [
         member.name(),
@@ -228,6 +229,9 @@ fn instance_row(member @ Member { role, pid, port, lag_us, connections, .. }: &M
         format_lsn(member.lsn),
         lag,
         connections.to_string(),
+        member.promotion_tier().to_string(),
+        member.address.map_or("-".into(), |address| address.to_string()),
+        member.zone.unwrap_or('-').to_string(),
     ]
 }
 

@@ -1,6 +1,7 @@
-//! `redoubt stop` and `reload`, with the options of `pg_ctl`.
+//! `redoubt stop`, `restart` and `reload`, with the options of `pg_ctl`.
 
-use crate::admin::process_control;
+use crate::admin::upgrade::UpgradeEvent;
+use crate::admin::{self, process_control};
 use crate::cli::{DirectoryArgument, output};
 use crate::error::Result;
 use std::time::Duration;
@@ -40,7 +41,14 @@ pub(crate) struct ReloadArguments {
     no_wait: bool,
 }
 
-/// Arguments shared by `stop` and `reload`.
+/// Arguments of `redoubt restart`.
+#[derive(clap::Args)]
+pub(crate) struct RestartArguments {
+    #[command(flatten)]
+    common: Arguments,
+}
+
+/// Arguments shared by `stop`, `restart` and `reload`.
 #[derive(clap::Args)]
 struct Arguments {
     #[command(flatten)]
@@ -77,6 +85,18 @@ pub(super) fn stop(StopArguments { common, mode, timeout, wait, no_wait }: StopA
         Duration::from_secs(timeout),
     )?;
     common.print_unless_silent(if waits { "server stopped" } else { "server shutting down" })
+}
+
+pub(super) fn restart(RestartArguments { common }: &RestartArguments) -> Result<()> {
+    let report = admin::restart::run(&common.place.directory, &|event| match event {
+        UpgradeEvent::Upgraded(member) => common.print_unless_silent(&format!("{member} is restarted")),
+        UpgradeEvent::SessionsMoved(_, Some(report)) if common.silent && report.ended.is_empty() => Ok(()),
+        sessions => super::switchover::print_upgrade_event(sessions),
+    })?;
+    for id in report.unresponsive_instances {
+        tracing::warn!("instance-{id} does not answer, and is not restarted");
+    }
+    common.print_unless_silent("server restarted")
 }
 
 pub(super) fn reload(ReloadArguments { common, timeout, wait, no_wait }: ReloadArguments) -> Result<()> {

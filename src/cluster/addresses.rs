@@ -6,8 +6,10 @@ use crate::error::{Context, Result};
 use crate::instance::{server, web};
 use redoubt_session::cluster::{Member, Role};
 use redoubt_session::settings::{Parameter, Settings};
-use redoubt_wire::{SocketFile, bind_sockets};
+use redoubt_wire::{ReadAddress, SecretBytes, SocketFile, bind_sockets};
 use rustix::net::{RecvFlags, SendFlags, SocketFlags};
+use rustix::process::{Resource, getrlimit};
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
@@ -20,13 +22,23 @@ const DATA_API_ADDRESS_NAME: &str = "Data API";
 const CONSOLE_ADDRESS_NAME: &str = "writer's console";
 
 /// The instances to which a client endpoint routes its connections.
-enum RoutingTarget {
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum RoutingTarget {
     Writer,
     Readers,
     Instances(Vec<u16>),
 }
 
 impl RoutingTarget {
+    /// Returns what a new session remembers of its address, if it may have to return to a reader later.
+    pub(super) fn into_read_address(self, began_on_writer: bool) -> Option<ReadAddress> {
+        match self {
+            Self::Writer => None,
+            Self::Readers => Some(ReadAddress { instances: None, began_on_writer }),
+            Self::Instances(instances) => Some(ReadAddress { instances: Some(instances), began_on_writer }),
+        }
+    }
+
     fn eligible_instances(&self, serving: &[&Member]) -> Vec<u16> {
         let is_wanted = |member: &Member| match self {
             Self::Writer => member.role == Role::Writer,
@@ -46,15 +58,32 @@ impl RoutingTarget {
 
 /// A client that no instance has accepted yet.
 pub(super) struct WaitingClient {
-    /// The client's socket, followed by its serialised session if it comes from a writer that stepped down.
-    pub(super) files: Vec<OwnedFd>,
+    pub(super) socket: OwnedFd,
+    /// The serialised session, if the client comes from another instance. It is kept in memory rather than in its file,
+    /// so that a client takes only one of the router's open files.
+    pub(super) session: Option<SecretBytes>,
+    /// The run ID of the reader that has accepted the session. The endpoint's target applies if that reader has gone.
+    pub(super) accepted_by: Option<u64>,
     pub(super) waiting_since_ms: u64,
     pub(super) assigned_instance: Option<u16>,
 }
 
+impl WaitingClient {
+    pub(super) fn new(socket: OwnedFd, session: Option<SecretBytes>, waiting_since_ms: u64) -> Self {
+        Self { socket, session, accepted_by: None, waiting_since_ms, assigned_instance: None }
+    }
+}
+
+/// Returns how many files this process may have open. Its instances have the same limit.
+pub(super) fn open_file_limit() -> usize {
+    getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize)
+}
+
 pub(super) struct ClientEndpoint {
     name: String,
-    target: RoutingTarget,
+    /// The number of waiting clients at which the endpoint stops accepting.
+    queue_limit: usize,
+    pub(super) target: RoutingTarget,
     listeners: Vec<OwnedFd>,
     _files: Vec<SocketFile>,
     pub(super) waiting_clients: VecDeque<WaitingClient>,
@@ -112,6 +141,9 @@ impl ClientEndpoint {
             }
             addresses.push(Self::bind_http(CONSOLE_ADDRESS_NAME, &[console.ip()], console.port())?);
         }
+        // Sessions that move may need three quarters of the open files, and the router needs some itself.
+        let queue_limit = (open_file_limit() / 8 / addresses.len()).clamp(1, MAX_WAITING_CLIENTS);
+        addresses.iter_mut().for_each(|address| address.queue_limit = queue_limit);
         Ok(addresses)
     }
 
@@ -121,6 +153,7 @@ impl ClientEndpoint {
         let (_files, waiting, round_robin_counter) = Default::default();
         Ok(Self {
             name: name.into(),
+            queue_limit: 0,
             target: RoutingTarget::Writer,
             listeners,
             _files,
@@ -138,6 +171,7 @@ impl ClientEndpoint {
             tcp.into_iter().map(OwnedFd::from).chain(unix.into_iter().map(OwnedFd::from)).collect();
         Ok(Self {
             name: name.to_owned(),
+            queue_limit: 0,
             target,
             listeners,
             _files,
@@ -153,14 +187,22 @@ impl ClientEndpoint {
         let found = all.iter().position(|address| address.name == name && address.listeners.is_empty());
         found.unwrap_or_else(|| {
             let (listeners, _files, waiting, round_robin_counter) = Default::default();
-            all.push(Self { name, target, listeners, _files, waiting_clients: waiting, round_robin_counter });
+            all.push(Self {
+                name,
+                queue_limit: 0,
+                target,
+                listeners,
+                _files,
+                waiting_clients: waiting,
+                round_robin_counter,
+            });
             all.len() - 1
         })
     }
 
-    /// Returns whether sessions are waiting at this endpoint for a reader to restart.
-    pub(super) fn has_sessions_awaiting_reader(&self) -> bool {
-        self.listeners.is_empty() && !self.waiting_clients.is_empty()
+    /// Returns whether sessions are waiting at this endpoint on their way to another instance.
+    pub(super) fn has_moving_sessions(&self) -> bool {
+        self.waiting_clients.iter().any(|client| client.session.is_some())
     }
 
     /// Returns the listeners and waiting clients, to be passed on across `exec`. The Unix socket files are not removed.
@@ -171,19 +213,15 @@ impl ClientEndpoint {
 
     /// Returns the sockets to accept clients on, or none while the queue is full.
     pub(super) fn active_listeners(&self) -> &[OwnedFd] {
-        if self.waiting_clients.len() < MAX_WAITING_CLIENTS { &self.listeners } else { &[] }
+        if self.waiting_clients.len() < self.queue_limit { &self.listeners } else { &[] }
     }
 
     pub(super) fn accept(&mut self, now_ms: u64) {
         for listener in &self.listeners {
-            while self.waiting_clients.len() < MAX_WAITING_CLIENTS
+            while self.waiting_clients.len() < self.queue_limit
                 && let Ok(socket) = rustix::net::accept_with(listener, SocketFlags::CLOEXEC)
             {
-                self.waiting_clients.push_back(WaitingClient {
-                    files: vec![socket],
-                    waiting_since_ms: now_ms,
-                    assigned_instance: None,
-                });
+                self.waiting_clients.push_back(WaitingClient::new(socket, None, now_ms));
             }
         }
     }
@@ -191,11 +229,14 @@ impl ClientEndpoint {
     /// Assigns instances to waiting clients round-robin. A client whose instance is no longer eligible is reassigned.
     pub(super) fn assign_instances(&mut self, serving: &[&Member]) {
         let fitting = self.target.eligible_instances(serving);
-        for client in self
-            .waiting_clients
-            .iter_mut()
-            .filter(|client| client.assigned_instance.is_none_or(|id| !fitting.contains(&id)))
-        {
+        for client in &mut self.waiting_clients {
+            if let Some(reader) = serving.iter().find(|member| Some(member.run) == client.accepted_by) {
+                client.assigned_instance = Some(reader.id);
+                continue;
+            }
+            if client.assigned_instance.is_some_and(|id| fitting.contains(&id)) {
+                continue;
+            }
             self.round_robin_counter += 1;
             client.assigned_instance =
                 self.round_robin_counter.checked_rem(fitting.len()).map(|turn| fitting[turn]);
@@ -208,17 +249,17 @@ impl ClientEndpoint {
             .waiting_clients
             .pop_front_if(|client| client.waiting_since_ms < came_ms && client.assigned_instance.is_none())
         {
-            self.reject(&client.files[0]);
+            self.reject(&client.socket);
         }
     }
 
     /// Rejects the waiting clients that are new connections, and keeps those whose sessions are being moved from
     /// another instance.
     pub(super) fn reject_new_clients(&mut self) {
-        let (new, moving) = self.waiting_clients.drain(..).partition(|client| client.files.len() == 1);
+        let (new, moving) = self.waiting_clients.drain(..).partition(|client| client.session.is_none());
         self.waiting_clients = moving;
         for client in new {
-            self.reject(&client.files[0]);
+            self.reject(&client.socket);
         }
     }
 

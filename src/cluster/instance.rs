@@ -9,7 +9,7 @@ use super::router_client::{self, RoleAssignment, WriterAssignment};
 use super::state::{InstanceState, RestartReason};
 use super::volume::LeaseCheckedDurability;
 use super::writer_services::WriterServices;
-use super::{manifests, restart, stream};
+use super::{manifests, restart, returning, stream};
 use crate::backup::{archiving, cloning};
 use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::members::{Cluster, MemberLock};
@@ -97,7 +97,10 @@ pub(crate) fn run(options: &Options, services: AdminCallbacks) -> Result<()> {
     )?;
     let cluster = Cluster::read(&server_options.directory)?;
     let address = cluster.machine.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), |machine| machine.address);
-    state.update_status(|status| status.local_member.address = Some(address));
+    state.update_status(|status| {
+        status.local_member.address = Some(address);
+        status.local_member.promotion_tier = Some(front.settings.int(Parameter::PromotionTier) as u8);
+    });
     let nodes = NodeConnections::connect(&cluster)?
         .configure_for_server(options.is_supervised, Duration::from_millis(state.read_lease_ms()))?;
     let run = Arc::new(RunningInstance {
@@ -306,6 +309,7 @@ impl RunningInstance {
         *self.writer_services.lock() = Some((writing, lock));
         instance.end_recovery();
         self.state.set_role(Role::Writer);
+        returning::start(&self.state);
         Ok(())
     }
 
@@ -342,10 +346,12 @@ impl RunningInstance {
                 Some(RestartReason::StepDown) => {
                     let HandedOverSessions { sessions, manifest } =
                         restart::detach_sessions_for_handover(&host).await;
-                    let moved = sessions.into_iter().flat_map(|(socket, session)| {
-                        router_client::hand_over_session(&self.state, socket, &session)
-                    });
-                    let sessions_moved = moved.count();
+                    for (socket, session) in sessions {
+                        if let Err(error) = router_client::hand_over_session(&self.state, socket, &session) {
+                            tracing::warn!(%error, "a session could not be handed to the router");
+                        }
+                    }
+                    let sessions_moved = manifest.session_count();
                     manifests::publish_manifest(&self.server_options.directory, &self.state, manifest);
                     if self.state.writer_volume.get().is_some() {
                         tracing::info!(target: "event::failover", sessions_moved, "stepping down");

@@ -1,6 +1,7 @@
 //! The protocol between instances and the router: JSON messages in the packets of a Unix-domain socket, with file
 //! descriptors attached.
 
+use super::addresses::RoutingTarget;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, PING_INTERVAL};
 use crate::error::{Error, RemoteError, Result};
@@ -57,6 +58,14 @@ pub(super) enum Request {
     /// Hands over a session from an instance that is stepping down. Carries the client's socket and a file with the
     /// serialised session.
     Session,
+    /// Passes the attached socket on to a reader, over which the writer then offers it a session.
+    OfferSession {
+        reader: u64,
+    },
+    /// Like [`Request::Session`], for a session that the reader with this run ID has accepted.
+    ReturnSession {
+        reader: u64,
+    },
     /// Passes the attached socket on to a reader, which then receives query fragments to execute over that socket.
     Tasks {
         reader: u64,
@@ -128,6 +137,8 @@ pub(super) enum RouterMessage {
     /// Gives a reader the socket attached to a [`Request::Tasks`]. The reader receives query fragments to execute over
     /// that socket.
     Tasks,
+    /// Gives a reader the socket attached to a [`Request::OfferSession`].
+    OfferSession,
     /// Makes a reader warm its caches, and respond on the attached socket. See [`Request::Warm`].
     Warm,
     StepDown,
@@ -142,6 +153,8 @@ pub(super) enum RouterMessage {
         /// Whether a proxied client runs as its router's user or as root.
         #[serde(default)]
         is_owner: bool,
+        /// The target of the address that a new client has connected to. Release 0.6.0 does not send it.
+        target: Option<RoutingTarget>,
     },
     /// Makes the instance close client connections once they are between transactions. It applies to the connections
     /// proxied by `router`, or to all connections if `router` is `None`.
@@ -262,11 +275,14 @@ impl RouterLink {
     }
 
     pub(super) fn send(&self, message: &impl Serialize, files: &[OwnedFd]) -> io::Result<()> {
+        self.send_borrowed(message, &Vec::from_iter(files.iter().map(AsFd::as_fd)))
+    }
+
+    pub(super) fn send_borrowed(&self, message: &impl Serialize, files: &[BorrowedFd<'_>]) -> io::Result<()> {
         let bytes = serde_json::to_vec(message)?;
-        let files: Vec<BorrowedFd<'_>> = files.iter().map(AsFd::as_fd).collect();
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_ATTACHED_FDS))];
         let mut control = SendAncillaryBuffer::new(&mut space);
-        if bytes.len() > MAX_PACKET_BYTES || !control.push(SendAncillaryMessage::ScmRights(&files)) {
+        if bytes.len() > MAX_PACKET_BYTES || !control.push(SendAncillaryMessage::ScmRights(files)) {
             return Err(io::Error::other("the message is too long"));
         }
         retry_on_intr(|| net::sendmsg(&self.0, &[IoSlice::new(&bytes)], &mut control, SendFlags::NOSIGNAL))?;

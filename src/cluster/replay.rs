@@ -165,6 +165,8 @@ impl StreamReplayer {
         tags.first()?;
         let behind = *behind.get_or_insert_with(Instant::now);
         let locks = self.engine.txns().lock_for_replay(tags, vdl, BLOCKED_REPORT_INTERVAL, |holders| {
+            self.state
+                .update_status(|status| status.local_member.replay_blocker_pid = holders.first().copied());
             let delay_ms = instance.settings().int(Parameter::MaxStandbyStreamingDelay);
             if !self.report_hold(ReplayHold::Conflict, input)
                 || (0..behind.elapsed().as_millis() as i64).contains(&delay_ms)
@@ -184,6 +186,7 @@ impl StreamReplayer {
         self.state.update_status(|status| {
             self.state.visible_lsn.store(vdl.get(), Ordering::Release);
             status.local_member.replay_hold = None;
+            status.local_member.replay_blocker_pid = None;
             status.local_member.at_us = now_us();
             status.local_member.lag_us = status.local_member.at_us.abs_diff(sent_us);
             status.last_commit_us = outcomes.commit_time_us.or(status.last_commit_us);

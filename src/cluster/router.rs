@@ -13,7 +13,7 @@ mod store;
 mod view;
 
 use super::MAX_INSTANCES;
-use super::addresses::{ClientEndpoint, WaitingClient};
+use super::addresses::ClientEndpoint;
 use super::link::{Heartbeat, JoinResponse, Request, RouterLink, RouterMessage};
 use super::restart::HandoverFiles;
 use super::scaling::{DesiredInstances, Scaler};
@@ -367,14 +367,19 @@ impl Router {
             Request::Drained => return self.on_connection_drained(key),
             Request::Evict { reader } => return self.evict_reader(key, reader),
             Request::Session => {
-                if let Some(at) = self.connections[&key].session_endpoint_index.filter(|_| files.len() == 2) {
-                    self.endpoints[at].waiting_clients.push_back(WaitingClient {
-                        files,
-                        waiting_since_ms: self.now_ms,
-                        assigned_instance: None,
-                    });
+                if let Some(at) = self.connections[&key].session_endpoint_index {
+                    self.queue_session(at, files, None);
                 }
                 return;
+            }
+            Request::ReturnSession { reader } => return self.queue_session(0, files, Some(reader)),
+            Request::OfferSession { reader } => {
+                return self.deliver(
+                    reader,
+                    RouterCall::OfferSession(reader),
+                    files,
+                    FailureNoticeRecipient::Nobody,
+                );
             }
             Request::Tasks { .. } if self.connections[&key].member_status.is_none() => return,
             Request::Tasks { reader } => {
@@ -443,6 +448,7 @@ impl Router {
             return Err(Error::AlreadyRunning { member: member.name(), pid: None });
         }
         self.election.on_instance_started(key, id, self.now_ms);
+        self.election.set_promotion_tier(key, member.promotion_tier());
         self.connections.entry(key).and_modify(|local| local.member_status = Some(member));
         Ok(JoinResponse {
             id,
@@ -459,6 +465,7 @@ impl Router {
         };
         let has_new_role = member.role != said.member.role;
         *member = Member { id: member.id, run: key, ..said.member };
+        self.election.set_promotion_tier(key, member.promotion_tier());
         self.keepalive = said.keepalive.map_or(self.keepalive, KeepaliveSettings);
         if let Some(renewal) =
             self.election.on_heartbeat(key, said.sent_ms, member.lsn, said.epoch, self.now_ms)

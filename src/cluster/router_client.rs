@@ -1,6 +1,7 @@
 //! The instance's end of its link to the router: sends heartbeats, and dispatches the router's messages to the threads
 //! that handle them.
 
+use super::addresses::RoutingTarget;
 use super::feed::{EventChannel, LogStreamerEvent};
 use super::link::{Request, RouterMessage};
 use super::state::{InstanceState, RestartReason};
@@ -34,7 +35,9 @@ pub(super) struct WriterAssignment {
 /// A client that the router has handed to this instance: the contents of a [`RouterMessage::IncomingClient`] and its
 /// attached files.
 struct IncomingClient {
-    files: Vec<OwnedFd>,
+    socket: OwnedFd,
+    session: Option<SecretBytes>,
+    target: Option<RoutingTarget>,
     forwarded: ForwardedClient,
     proxy_router_id: Option<u16>,
 }
@@ -61,7 +64,19 @@ pub(super) fn start(state: &Arc<InstanceState>) -> mpsc::Receiver<RoleAssignment
         clients.into_iter().for_each(|client| accept_client(&admitting, client));
         Ok(())
     });
-    state.spawn_essential_thread("redoubt-orders", move || dispatch_messages(&listening, &assign, &admit));
+    let (offer, offers) = mpsc::channel();
+    let answering = state.clone();
+    state.spawn_essential_thread("redoubt-offers", move || {
+        for error in
+            offers.into_iter().filter_map(|socket| super::returning::answer_offer(&answering, socket).err())
+        {
+            tracing::debug!(%error, "the offer of a session was not answered");
+        }
+        Ok(())
+    });
+    state.spawn_essential_thread("redoubt-orders", move || {
+        dispatch_messages(&listening, &assign, &admit, &offer)
+    });
     assignments
 }
 
@@ -69,6 +84,7 @@ fn dispatch_messages(
     state: &Arc<InstanceState>,
     assign: &mpsc::Sender<RoleAssignment>,
     admit: &mpsc::Sender<IncomingClient>,
+    offer: &mpsc::Sender<UnixStream>,
 ) -> Result<()> {
     let (feed, events) = mpsc::channel();
     let mut events = Some((feed.clone(), events));
@@ -107,11 +123,14 @@ fn dispatch_messages(
             RouterMessage::Warm => {
                 stream().into_iter().for_each(|asker| super::cache_warming::handle_warm_request(state, asker))
             }
+            RouterMessage::OfferSession => drop(stream().map(|socket| offer.send(socket))),
             RouterMessage::StepDown => state.request_restart(RestartReason::StepDown),
             RouterMessage::Offer => state.send_to_router(&Request::Ready),
-            RouterMessage::Client { ends: addresses, router: proxy_router_id, is_owner } => {
+            RouterMessage::Client { ends: addresses, router: proxy_router_id, is_owner, target } => {
                 let forwarded = ForwardedClient { addresses, is_owner };
-                drop(admit.send(IncomingClient { files, forwarded, proxy_router_id }))
+                if let Some((socket, session)) = take_client_files(files) {
+                    drop(admit.send(IncomingClient { socket, session, target, forwarded, proxy_router_id }));
+                }
             }
             RouterMessage::Drain { router } => drain_connections(state, router),
             RouterMessage::Cancel { pid, secret } => {
@@ -153,16 +172,29 @@ fn drain_connections(state: &InstanceState, router: Option<u16>) {
     }
 }
 
+/// Returns a client's socket and serialised session. The session's file is closed at once, because all sessions of the
+/// previous writer may be queued for [`accept_client`].
+fn take_client_files(files: Vec<OwnedFd>) -> Option<(OwnedFd, Option<SecretBytes>)> {
+    let mut files = files.into_iter();
+    let socket = files.next()?;
+    let session = files.next().map(read_and_zero_file).transpose();
+    Some((
+        socket,
+        session.inspect_err(|error| tracing::warn!(%error, "a moving session could not be read")).ok()?,
+    ))
+}
+
 fn accept_client(
     state: &InstanceState,
-    IncomingClient { files, forwarded, proxy_router_id }: IncomingClient,
+    IncomingClient { socket, session, target, forwarded, proxy_router_id }: IncomingClient,
 ) {
-    let mut files = files.into_iter();
-    let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
-    let host = host.with_router(proxy_router_id);
-    let Some(file) = files.next() else { return host.serve_accepted_socket(Ok(socket), forwarded) };
-    if let Err(error) = read_and_zero_file(file).and_then(|session| host.resume_session(socket, &session)) {
-        tracing::warn!(%error, "could not resume a session of the previous writer");
+    let Some((_, host)) = state.server.get() else { return };
+    let is_writer = state.writer_volume.get().is_some();
+    let host =
+        host.with_route(proxy_router_id, target.and_then(|target| target.into_read_address(is_writer)));
+    let Some(session) = session else { return host.serve_accepted_socket(Ok(socket), forwarded) };
+    if let Err(error) = host.resume_session(socket, &session) {
+        tracing::warn!(%error, "could not resume a session from another instance");
     }
 }
 
@@ -178,15 +210,11 @@ pub(crate) fn to_memory_file(session: &[u8]) -> io::Result<OwnedFd> {
     Ok(file.into())
 }
 
-pub(crate) fn read_memory_file(file: &OwnedFd) -> io::Result<SecretBytes> {
-    let file = std::fs::File::from(file.try_clone()?);
-    let mut session = SecretBytes::from(vec![0; file.metadata()?.len() as usize]);
-    file.read_exact_at(&mut session, 0).map(|()| session)
-}
-
 /// Reads a serialised session from its in-memory file and then zeroes the file, so that the keys in it can be neither
 /// recovered nor reused.
 pub(crate) fn read_and_zero_file(file: OwnedFd) -> io::Result<SecretBytes> {
-    let session = read_memory_file(&file)?;
-    std::fs::File::from(file).write_all_at(&vec![0; session.len()], 0).map(|()| session)
+    let file = std::fs::File::from(file);
+    let mut session = SecretBytes::from(vec![0; file.metadata()?.len() as usize]);
+    file.read_exact_at(&mut session, 0)?;
+    file.write_all_at(&vec![0; session.len()], 0).map(|()| session)
 }

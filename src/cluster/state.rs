@@ -15,6 +15,7 @@ use redoubt_session::cluster::{
     Cluster, ClusterStatus, Member, ReadReplicaDirectory, ReplayHold, Role, WaitCondition, WalReceiverState,
     cpu_percent, now_us,
 };
+use redoubt_session::settings::Parameter;
 use redoubt_wire::{ConnectionHost, KeepaliveSettings};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -192,6 +193,11 @@ impl InstanceState {
             connections: self.server.get().map_or(0, |(instance, _)| instance.session_count()),
             next_job_us: self.server.get().and_then(|(instance, _)| instance.next_job_us()),
             cpu_percent: Some(cpu_percent()),
+            promotion_tier: self
+                .server
+                .get()
+                .map(|(instance, _)| instance.settings().int(Parameter::PromotionTier) as u8)
+                .or(status.local_member.promotion_tier),
             ..status.local_member
         }
     }

@@ -200,6 +200,12 @@ impl AddressDirectory for SingleAddressDirectory {
     }
 }
 
+/// Returns the address of the machine on which a storage node last started.
+pub(crate) fn read_node_ip(store: &dyn MetadataStore, node: NodeId) -> Result<Option<IpAddr>> {
+    let stored = store.read(&node_address_key(node))?;
+    Ok(stored.and_then(|stored| Some(parse_address(&stored)?.shards.first()?.ip())))
+}
+
 fn node_address_key(node: NodeId) -> String {
     format!("endpoint-{}", node.get())
 }

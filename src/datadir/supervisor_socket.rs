@@ -2,6 +2,7 @@
 
 use crate::datadir::requests::{self, RequestConnection};
 use crate::error::{Error, Result};
+use redoubt_session::settings::Parameter;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,20 @@ pub(crate) const SUPERVISOR_SOCKET: &str = "owner";
 /// The file that a command locks while it has exclusive use of the volume. A server starts only when the file is
 /// unlocked.
 pub(crate) const MAINTENANCE_LOCK_FILE: &str = "maintenance";
+
+/// The settings that the running instances depend on. They keep their values when the supervisor upgrades itself, even
+/// if the configuration files have changed.
+pub(crate) const PRESERVED_SETTINGS: [Parameter; 9] = [
+    Parameter::ConsoleAddress,
+    Parameter::DataApiPort,
+    Parameter::ListenAddresses,
+    Parameter::MaxReaders,
+    Parameter::PauseAfter,
+    Parameter::Port,
+    Parameter::UnixSocketDirectories,
+    Parameter::WriterConsolePort,
+    Parameter::WriterLease,
+];
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {

@@ -86,7 +86,7 @@ impl WebPorts {
         let plain = host.clone();
         if let Some((address, history)) = self.console.zip(history) {
             let directory = directory.to_owned();
-            let routes = redoubt_console::routes(plain.clone(), history, move |operation| {
+            let routes = redoubt_console::routes(plain.for_console(), history, move |operation| {
                 (services.handle_console_operation)(&directory, operation)
                     .map_err(|reason| reason.to_string())
             });

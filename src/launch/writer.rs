@@ -144,7 +144,7 @@ fn serve(
         }
     });
     if let Some(((listeners, _socket_files), departure)) = kept {
-        tracing::info!(sessions_kept = departure.sessions.len(), "starting again");
+        tracing::info!(sessions_kept = departure.manifest.session_count(), "starting again");
         archiving::stop_archiver(redoubt_archive::StopReason::Handover);
         writing.stop()?;
         return restart::re_exec_with_clients(listeners, departure);

@@ -7,6 +7,7 @@
 
 mod handover;
 mod notifications;
+mod waiting;
 
 use crate::encode::{ResponseBuffer, ResponseSink};
 use crate::frame::{Message, next_frame, parse_function_call, protocol_violation, read_message};
@@ -24,7 +25,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, WriteHalf};
+use tokio::io::{AsyncWrite, AsyncWriteExt, WriteHalf};
 
 /// The maximum size of a buffer that is kept for reuse. A buffer that has grown beyond this for a large message or
 /// result is freed after use.
@@ -167,13 +168,6 @@ fn begins_statement(kind: u8) -> bool {
     !matches!(kind, b'S' | b'H' | b'C' | b'X')
 }
 
-/// The event that ends a wait for client input.
-enum InputWaitOutcome {
-    Read(std::io::Result<usize>),
-    Interrupt,
-    Timeout,
-}
-
 /// What to do after a message.
 enum NextAction {
     Continue,
@@ -181,7 +175,8 @@ enum NextAction {
     /// since.
     Flush,
     Close,
-    /// Hand the connection over or close it, because the instance is stepping down or the connection is being drained.
+    /// Hand the connection over or close it, because the instance is stepping down, the connection is being drained, or
+    /// a reader has accepted the session.
     HandOver,
 }
 
@@ -197,6 +192,7 @@ impl<S: Transport> Connection<S> {
         let handover_support = stream.check_movable();
         let (reader, write_half) = tokio::io::split(stream);
         let woken = Arc::new(Wakeup::default());
+        handover.set_wakeup(&woken);
         let notify = woken.clone();
         session.set_interrupt_waker(move || notify.raise());
         let outgoing = ResponseWriter {
@@ -301,7 +297,7 @@ impl<S: Transport> Connection<S> {
             return Ok(NextAction::HandOver);
         }
         match self.output.input().reserve_for_partial_message() {
-            Ok(()) => self.read().await?,
+            Ok(()) => return self.read(true).await,
             Err(error) => Box::pin(self.reject_oversized_message(error)).await?,
         }
         Ok(NextAction::Continue)
@@ -322,7 +318,7 @@ impl<S: Transport> Connection<S> {
             if self.must_stop_for_handover() {
                 return Err(error);
             }
-            self.read().await?;
+            self.read(false).await?;
         }
         // CopyData messages of a failed COPY are ignored.
         if kind != b'd' && !self.is_skipping_to_sync {
@@ -371,44 +367,6 @@ impl<S: Transport> Connection<S> {
         let result = outgoing.write(&mut buffer).await;
         self.output.finish_write(buffer, outgoing);
         result
-    }
-
-    /// Waits for bytes, an interrupt, or an idle timeout.
-    async fn read(&mut self) -> PgResult<()> {
-        let idle = self.session.idle_timeout_ms().map(Duration::from_millis);
-        let mut timeout = idle.map(|idle| Box::pin(tokio::time::sleep(idle)));
-        // Interrupts have priority over input only on the first poll, so that neither can starve the other.
-        let mut is_first = true;
-        loop {
-            let ClientInput { read_half, bytes, wakeup, .. } = self.output.input();
-            let event = poll_fn(|context| {
-                if std::mem::take(&mut is_first) && wakeup.take() {
-                    Poll::Ready(InputWaitOutcome::Interrupt)
-                } else if let Poll::Ready(read) = pin!(read_half.read_buf(bytes)).poll(context) {
-                    Poll::Ready(InputWaitOutcome::Read(read))
-                } else if timeout.as_mut().is_some_and(|timeout| timeout.as_mut().poll(context).is_ready()) {
-                    Poll::Ready(InputWaitOutcome::Timeout)
-                } else {
-                    wakeup.poll(context).map(|()| InputWaitOutcome::Interrupt)
-                }
-            });
-            match event.await {
-                InputWaitOutcome::Read(Ok(0)) => {
-                    return Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into()));
-                }
-                InputWaitOutcome::Read(read) => return read.map(drop).map_err(connection_lost),
-                InputWaitOutcome::Timeout => return Err(self.session.idle_timeout_error()),
-                InputWaitOutcome::Interrupt if self.must_stop_for_handover() => return Ok(()),
-                InputWaitOutcome::Interrupt => self.session.handle_idle_interrupts()?,
-            }
-            self.session.evict_caches_if_requested();
-            // If part of a message has arrived, the client is not idle, so notifications wait.
-            if self.output.input().bytes.is_empty()
-                && let Some(end) = self.session.pending_notifications_end()
-            {
-                Box::pin(self.send_notifications(end)).await?;
-            }
-        }
     }
 
     /// Routes the session's notices to the client from now on.

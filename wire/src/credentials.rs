@@ -137,6 +137,7 @@ impl ClientInfo {
             bypasses_login_checks: false,
             ignores_role_setting: false,
             is_background: false,
+            slot: redoubt_session::ConnectionSlot::Ordinary,
             logged_pid: None,
             logged_lines: 0,
         }

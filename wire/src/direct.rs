@@ -70,6 +70,7 @@ impl ConnectionHost {
                 AuthProof::EarlierLogin(_) | AuthProof::AccessKeySignature(_) => log.skip_success(),
             }
             let mut start = visitor.session_start_info(parameters.collect(), system_user);
+            start.slot = self.slot;
             log.connection.continue_in(&mut start);
             let mut session = Session::start(&self.instance, start)?;
             session.fire_login_triggers()?;

@@ -3,10 +3,13 @@
 
 mod moved_connection;
 mod receiver;
+mod returning;
 mod route;
 
 pub(crate) use moved_connection::MovedConnection;
 pub use receiver::{EndedSessions, HandoverManifest, HandoverReport};
+pub(crate) use returning::OfferTurn;
+pub use returning::{ReadAddress, SessionCourier};
 
 use crate::SecretBytes;
 use crate::socket::Socket;
@@ -17,14 +20,15 @@ use redoubt_error::{PgError, code};
 use redoubt_page::Lsn;
 use redoubt_session::settings::Parameter;
 use redoubt_session::{Instance, MovedSession, Session};
+use returning::WayBack;
 use route::ForwardingRoute;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::mem::take;
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
@@ -55,7 +59,8 @@ impl Transport for Socket {
 /// The sessions that an instance hands over.
 pub struct HandedOverSessions {
     /// Each session's socket and serialized state, in the order in which to resume them. The state may contain TLS
-    /// keys, so it must never be written to disk, and must reach at most one instance.
+    /// keys, so it must never be written to disk, and must reach at most one instance. The last entry is the instance's
+    /// statistics, which travel as a session does, with a socket that leads nowhere.
     pub sessions: Vec<(OwnedFd, SecretBytes)>,
     /// The summary of the handover, to pass to [`crate::ConnectionHost::reserve_for_incoming_sessions`] on the next
     /// instance.
@@ -92,6 +97,9 @@ pub(crate) struct Handover {
     detached_connections: Mutex<Vec<(OwnedFd, MovedConnection)>>,
     /// Notified when a connection stops, detaches or ends, or when a session ends.
     state_changed: Arc<Notify>,
+    courier: OnceLock<Arc<dyn SessionCourier>>,
+    /// Held while a session is offered to a reader, so that one client at a time waits for the answer.
+    offer_turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// One connection's registration for being handed over to another instance. It exists from the time that the
@@ -99,9 +107,17 @@ pub(crate) struct Handover {
 pub(crate) struct HandoverHandle(Arc<Handover>, Arc<ForwardingRoute>);
 
 impl Handover {
-    pub(crate) fn register_connection(self: &Arc<Self>, routers: BTreeSet<u16>) -> HandoverHandle {
+    pub(crate) fn register_connection(
+        self: &Arc<Self>,
+        routers: BTreeSet<u16>,
+        read_address: Option<ReadAddress>,
+    ) -> HandoverHandle {
         self.connection_count.fetch_add(1, Ordering::SeqCst);
-        let route = Arc::new(ForwardingRoute { routers, must_drain: AtomicBool::new(false) });
+        let route = Arc::new(ForwardingRoute {
+            routers,
+            must_drain: AtomicBool::new(false),
+            way_back: read_address.map(WayBack::new),
+        });
         self.routes.lock().insert(Arc::as_ptr(&route).addr(), route.clone());
         HandoverHandle(self.clone(), route)
     }
@@ -151,7 +167,7 @@ impl Handover {
             self.detached_connections.lock().len() >= self.stopped_connection_count.load(Ordering::SeqCst)
         })
         .await;
-        self.take_detached_sessions()
+        self.take_detached_sessions(instance)
     }
 
     /// Waits for the log to be durable, so that the next writer sees all asynchronous commits, including those of
@@ -175,17 +191,19 @@ impl Handover {
         }
     }
 
-    fn take_detached_sessions(&self) -> HandedOverSessions {
+    fn take_detached_sessions(&self, instance: &Instance) -> HandedOverSessions {
         let (mut left, mut reasons) =
             (take(&mut *self.detached_connections.lock()), take(&mut *self.failure_reasons.lock()));
         left.sort_by_key(|(_, luggage)| (!luggage.session.is_listening(), !luggage.session.holds_locks()));
         let number = RandomState::new().hash_one(());
         let listeners = left.iter().filter(|(_, luggage)| luggage.session.is_listening()).count();
+        let statistics = receiver::encode_statistics(instance, number);
         let mut manifest = HandoverManifest {
             number,
             sessions: left.len(),
             lock_holders: 0,
             listeners,
+            has_statistics: statistics.is_some(),
             report: HandoverReport::default(),
         };
         for (_, luggage) in &mut left {
@@ -195,7 +213,11 @@ impl Handover {
         }
         reasons.into_values().for_each(|(name, reason)| manifest.report.record_ended_session(name, reason));
         HandedOverSessions {
-            sessions: left.into_iter().map(|(socket, luggage)| (socket, luggage.encode())).collect(),
+            sessions: left
+                .into_iter()
+                .map(|(socket, luggage)| (socket, luggage.encode()))
+                .chain(statistics)
+                .collect(),
             manifest,
         }
     }

@@ -39,10 +39,15 @@ pub use bind::{SocketFile, bind_sockets};
 pub use credentials::{AuthProof, ClientInfo, Credential};
 pub use direct::{CompletedStatement, RowCallback, SocketlessSession};
 pub use encode::{CopyDataSource, ResponseBuffer, ResponseSink};
-pub use handover::{EndedSessions, HandedOverSessions, HandoverManifest, HandoverReport};
+pub use handover::{
+    EndedSessions, HandedOverSessions, HandoverManifest, HandoverReport, ReadAddress, SessionCourier,
+};
 pub use hba::{ConnectionSource, DEFAULT_HBA_FILE, HbaRules, Method, TCP_PASSWORD_HBA_FILE};
 pub use ident::IdentMaps;
-pub use listener::{ConnectionAddresses, ConnectionHost, ForwardedClient, Listeners, connection_addresses};
+pub use listener::{
+    ConnectionAddresses, ConnectionHost, ForwardedClient, Listeners, connection_addresses,
+    unreserved_descriptor_count,
+};
 pub use local_user::is_client_the_owner;
 pub use secret::SecretBytes;
 pub use socket::KeepaliveSettings;

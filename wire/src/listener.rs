@@ -7,8 +7,8 @@ use crate::connection::Connection;
 use crate::credentials::ClientInfo;
 use crate::encode::{put_error_fields, write_message};
 use crate::handover::{
-    HandedOverSessions, Handover, HandoverManifest, HandoverReport, MovedConnection, Transport,
-    switchover_error,
+    HandedOverSessions, Handover, HandoverManifest, HandoverReport, MovedConnection, ReadAddress,
+    SessionCourier, Transport, switchover_error,
 };
 use crate::hba::ConnectionSource;
 use crate::local_user;
@@ -16,7 +16,7 @@ use crate::socket::Socket;
 use crate::tls::TlsSocket;
 use crate::workers::{Spawner, Workers};
 use redoubt_error::{PgError, Severity, code};
-use redoubt_session::Instance;
+use redoubt_session::{ConnectionSlot, Instance};
 use rustix::process::{Resource, getrlimit};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -86,6 +86,8 @@ impl Listeners {
             spawner: self.workers.spawner(),
             handover: Arc::default(),
             router_id: None,
+            read_address: None,
+            slot: ConnectionSlot::Ordinary,
         }
     }
 
@@ -118,8 +120,11 @@ pub struct ConnectionHost {
     spawner: Spawner,
     handover: Arc<Handover>,
     /// The ID of the router that forwards the connections, if they come from another machine. See
-    /// [`ConnectionHost::with_router`].
+    /// [`ConnectionHost::with_route`].
     router_id: Option<u16>,
+    read_address: Option<ReadAddress>,
+    /// How the sessions of [`ConnectionHost::log_in`] count against the limits on connections.
+    pub(crate) slot: ConnectionSlot,
 }
 
 type PortHandler = Arc<dyn Fn(OwnedFd, ForwardedClient) + Send + Sync>;
@@ -145,9 +150,26 @@ impl ConnectionHost {
         self.port_handlers.push((port, Arc::new(serve)));
     }
 
-    /// Returns a copy of this connection host, for serving sockets that the router on another machine forwards.
-    pub fn with_router(&self, router_id: Option<u16>) -> ConnectionHost {
-        ConnectionHost { router_id, ..self.clone() }
+    /// Returns a copy of this connection host, for serving a socket that a router delivers. `router_id` is given if that
+    /// router is on another machine, and `read_address` if the client has just connected to such an address.
+    pub fn with_route(&self, router_id: Option<u16>, read_address: Option<ReadAddress>) -> ConnectionHost {
+        ConnectionHost { router_id, read_address, ..self.clone() }
+    }
+
+    /// Returns a copy of this connection host whose logins succeed even if all connections are taken. The console must
+    /// limit their number.
+    pub fn for_console(&self) -> ConnectionHost {
+        ConnectionHost { slot: ConnectionSlot::Console, ..self.clone() }
+    }
+
+    /// Makes the sessions that came through a [`ReadAddress`] try to move between two transactions. `choose` returns the
+    /// run ID of the reader for such a session, or `None` if it should stay.
+    pub fn send_sessions_to_readers(
+        &self,
+        courier: &Arc<dyn SessionCourier>,
+        choose: impl FnMut(&ReadAddress) -> Option<u64>,
+    ) {
+        self.handover.choose_readers(courier, choose);
     }
 
     /// Makes existing connections close as soon as they are between transactions: the ones forwarded by `router`, or
@@ -184,6 +206,9 @@ impl ConnectionHost {
     /// Resumes a session that another instance has handed over. Blocks until the session is listening on its channels
     /// again.
     pub fn resume_session(&self, socket: OwnedFd, description: &[u8]) -> io::Result<()> {
+        if self.handover.receiver.accept_statistics(&self.instance, description) {
+            return Ok(());
+        }
         let mut luggage = MovedConnection::decode(description)?;
         // If the client has disconnected, the first read detects that. The session must still be counted until then,
         // because the handover waits for it.
@@ -204,7 +229,8 @@ impl ConnectionHost {
         moved: MovedConnection,
     ) -> io::Result<()> {
         let routers = moved.routers.iter().copied().chain(self.router_id).collect();
-        let (ticket, instance) = (self.handover.register_connection(routers), self.instance.clone());
+        let (ticket, instance) =
+            (self.handover.register_connection(routers, moved.read_address), self.instance.clone());
         let session = match self.handover.receiver.resume_session(&instance, moved.manifest, moved.session) {
             Ok(session) => session,
             Err(error) => {
@@ -240,7 +266,8 @@ impl ConnectionHost {
             Ok((socket, visitor)) => {
                 let (lookout, ticket) = (
                     socket.client_monitor(),
-                    self.handover.register_connection(self.router_id.into_iter().collect()),
+                    self.handover
+                        .register_connection(self.router_id.into_iter().collect(), self.read_address.clone()),
                 );
                 self.spawner.spawn(
                     serve(socket, visitor, self.instance.clone(), self.auth_manager.clone(), ticket),
@@ -267,8 +294,13 @@ impl ConnectionHost {
 /// Whether the socket's descriptor is among the highest numbers, which are reserved for storage. The kernel always
 /// assigns the lowest free number, so such a descriptor shows that few are left, without any counting.
 fn is_in_reserved_descriptor_range(socket: &OwnedFd) -> bool {
+    socket.as_raw_fd() as u64 >= unreserved_descriptor_count()
+}
+
+/// Returns how many of this process's file descriptors are not reserved for storage.
+pub fn unreserved_descriptor_count() -> u64 {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    socket.as_raw_fd() as u64 >= limit - MAX_RESERVED_DESCRIPTORS.min(limit / 4)
+    limit - MAX_RESERVED_DESCRIPTORS.min(limit / 4)
 }
 
 /// Rejects a connection because the process is out of file descriptors. It does not wait for the client's first

@@ -11,7 +11,10 @@ fn a_promoted_reader_keeps_its_sessions() {
         .connect_writer()
         .with_setup_sql("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
     let _open = cluster.connect_writer().with_setup_sql("BEGIN; INSERT INTO t VALUES (-1)");
-    let mut stays = cluster.connect_reader().with_setup_sql("SELECT FROM t WHERE id = 1");
+    let mut stays = cluster
+        .connect_instance(2)
+        .with_setup_sql("SET redoubt.read_consistency = session")
+        .with_setup_sql("SELECT FROM t WHERE id = 1");
     // This is more log than a reader's stream buffers, so the rest has to be read from the nodes.
     let paused = cluster.pause("instance-2");
     writer.run("INSERT INTO t (pad) SELECT repeat('x', 500) FROM generate_series(1, 3000)");
@@ -27,7 +30,7 @@ fn a_promoted_reader_keeps_its_sessions() {
     stays.assert_result("INSERT INTO t VALUES (-1), (DEFAULT) RETURNING id > 3000", "f\nt");
     stays.assert_result("SELECT count(*) FROM pg_class WHERE relname = 'left_over'", "0");
     cluster.wait_for_readers();
-    let mut back = cluster.connect_reader();
+    let mut back = cluster.connect_instance(1).with_setup_sql("SET redoubt.read_consistency = session");
     back.assert_result(&format!("{INSTANCE_AND_ROLE_QUERY}, count(*) FROM t"), "instance-1|t|3002");
     back.assert_result("SELECT pg_promote()", "t");
     back.assert_result("DELETE FROM t WHERE id < 0 RETURNING id", "-1");

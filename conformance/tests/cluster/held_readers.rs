@@ -45,6 +45,9 @@ fn a_held_reader_keeps_receiving_and_the_status_names_the_cause() {
         wait("the status names the cause", || {
             members::cluster_status(&cluster.server.dir)["troubles"].to_string().contains(cause)
         });
+        let troubles = members::cluster_status(&cluster.server.dir)["troubles"].to_string();
+        let remedy = format!("pg_terminate_backend({})", reader.run("SELECT pg_backend_pid()"));
+        assert_eq!(troubles.contains(&remedy), on_reader.starts_with("BEGIN"), "{troubles}");
         reader.run("ROLLBACK; SELECT pg_wal_replay_resume()");
         wait("it catches up", || reader.run("SELECT count(*) FROM t") == "20000");
     }

@@ -74,7 +74,6 @@ fn a_wrong_command_gets_a_helpful_hint() {
     let shell = Shell::new();
     for (line, hint) in [
         ("redoubt stpo", "try 'redoubt stop'"),
-        ("redoubt restart", "use 'redoubt stop', then"),
         ("redoubt initdb -D data", "the first 'redoubt start"),
         ("redoubt promote", "try 'redoubt ctl promote'"),
         ("redoubt failover", "try 'redoubt ctl failover'"),
@@ -266,4 +265,31 @@ fn a_mistyped_setting_causes_a_warning() {
     check("", "ALTER SYSTEM SET redoubt.io_metod = auto", &["redoubt.io_method"]);
     check("", "ALTER ROLE postgres SET redoubt.executer = 'row'", &["redoubt.executor"]);
     check("", "SELECT f()", &["redoubt.executor"]);
+}
+
+#[test]
+fn stop_warns_of_commits_that_are_not_archived() {
+    let shell = Shell::new();
+    shell.check("mkdir disk", 0, "");
+    let options = "--copies=1 -carchive_mode=on -credoubt.archive_location=../disk/archive";
+    let server = shell.start("data", options);
+    shell.check("redoubt backup && mv disk away", 0, "");
+    server.psql("CREATE TABLE t AS SELECT 1");
+    shell.check("redoubt stop -s", 0, "could not be archived, and a restore would lack them");
+    drop(server);
+    shell.check("rm -rf disk && mv away disk", 0, "");
+    let _server = shell.start("data", options);
+    assert_eq!(shell.check("redoubt backup >/dev/null && redoubt stop", 0, ""), "server stopped\n");
+}
+
+#[test]
+fn restart_applies_settings_to_an_embedded_server() {
+    let shell = Shell::new();
+    let server = shell.start("data", "--copies=1 -cshared_preload_libraries=pg_stat_statements");
+    server.psql("CREATE EXTENSION pg_stat_statements");
+    server.psql("ALTER SYSTEM SET max_connections = 77");
+    let mut session = redoubt_conformance::raw_client::RawClient::open_session(server.port);
+    shell.check("redoubt restart", 0, "1 moved, 0 ended\nserver restarted");
+    let sql = "SELECT current_setting('max_connections') || calls FROM pg_stat_statements WHERE query LIKE 'ALTER%'";
+    assert_eq!(session.query(sql)[1].row_values(), [Some(&b"771"[..])]);
 }

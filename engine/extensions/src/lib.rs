@@ -36,7 +36,9 @@ mod versions;
 
 pub use cron_schedule::CronSchedule;
 pub use install::InstallTarget;
-pub use pg_stat_statements::{StatementExecution, StatementStatistics, normalized_statement, query_id};
+pub use pg_stat_statements::{
+    MovedStatementStatistics, StatementExecution, StatementStatistics, normalized_statement, query_id,
+};
 pub use scripted::{SCRIPTED_EXTENSIONS, ScriptedExtension};
 pub use versions::later_versions;
 

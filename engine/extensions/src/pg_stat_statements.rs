@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, timestamp, types};
 use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashMap;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 pub(crate) const EXTENSION: Extension = Extension {
@@ -133,8 +134,18 @@ struct StatisticsState {
     last_reset_at_us: i64,
 }
 
-#[derive(Clone, Default)]
+/// The counters of an instance that steps down, on their way to the next instance.
+#[derive(Serialize, Deserialize)]
+pub struct MovedStatementStatistics {
+    /// Each entry with its text.
+    entries: Vec<(EntryKey, String, StatementEntry)>,
+    evictions: i64,
+    last_reset_at_us: i64,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct StatementEntry {
+    #[serde(skip)]
     query: Arc<str>,
     planning_stats: TimingStats,
     execution_stats: TimingStats,
@@ -149,7 +160,7 @@ struct StatementEntry {
     min_max_since_us: i64,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct TimingStats {
     count: i64,
     total_ms: f64,
@@ -212,6 +223,28 @@ impl StatementStatistics {
         now_us
     }
 
+    /// Exports the counters for [`StatementStatistics::merge`] on another instance.
+    pub fn export_for_move(&self) -> MovedStatementStatistics {
+        let StatisticsState { entries, evictions, last_reset_at_us } = self.state.lock().clone();
+        let entries = entries.into_iter().map(|(key, entry)| (key, entry.query.to_string(), entry)).collect();
+        MovedStatementStatistics { entries, evictions, last_reset_at_us }
+    }
+
+    /// Adds the counters of another instance to these.
+    pub fn merge(&self, moved: MovedStatementStatistics) {
+        let mut state = self.state.lock();
+        for (key, query, entry) in moved.entries {
+            let merged = StatementEntry { query: query.into(), ..entry };
+            let own = state.entries.remove(&key);
+            state.entries.insert(key, own.iter().fold(merged, StatementEntry::merged_with));
+        }
+        state.evictions += moved.evictions;
+        state.last_reset_at_us = state.last_reset_at_us.min(moved.last_reset_at_us);
+        while state.entries.len() > self.max_entries {
+            state.evict_least_used();
+        }
+    }
+
     /// Returns the row of `pg_stat_statements_info`.
     pub fn info_row(&self) -> Datum {
         let state = self.state.lock();
@@ -261,6 +294,18 @@ impl StatisticsState {
 }
 
 impl StatementEntry {
+    fn merged_with(mut self, other: &Self) -> Self {
+        self.planning_stats.merge(&other.planning_stats);
+        self.execution_stats.merge(&other.execution_stats);
+        self.resource_usage.iter_mut().zip(other.resource_usage).for_each(|(total, more)| *total += more);
+        self.rows += other.rows;
+        self.unfinished_fetch_ms = other.unfinished_fetch_ms;
+        self.usage_score += other.usage_score;
+        self.stats_since_us = self.stats_since_us.min(other.stats_since_us);
+        self.min_max_since_us = self.min_max_since_us.min(other.min_max_since_us);
+        self
+    }
+
     fn record_execution(&mut self, run: StatementExecution) {
         self.usage_score += 1;
         self.rows += run.rows;
@@ -304,6 +349,14 @@ impl StatementEntry {
 }
 
 impl TimingStats {
+    fn merge(&mut self, other: &Self) {
+        let ranges = self.min_max_ms.into_iter().chain(other.min_max_ms);
+        self.min_max_ms = ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        self.count += other.count;
+        self.total_ms += other.total_ms;
+        self.total_squared_ms += other.total_squared_ms;
+    }
+
     fn add(&mut self, time_ms: f64) {
         let (min_ms, max_ms) = self.min_max_ms.unwrap_or((time_ms, time_ms));
         self.min_max_ms = Some((min_ms.min(time_ms), max_ms.max(time_ms)));

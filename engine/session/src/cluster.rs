@@ -72,11 +72,20 @@ pub struct Member {
     /// The address of the instance's machine. Release 0.6.0 does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
+    /// The zone of the storage nodes on the instance's machine. The status command fills this in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<char>,
+    /// The instance's `redoubt.promotion_tier`, once it has read its settings. See [`Member::promotion_tier`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion_tier: Option<u8>,
     /// The instance's current role.
     pub role: Role,
     /// What holds up replay on a reader, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_hold: Option<ReplayHold>,
+    /// The process ID of a session whose lock replay is waiting for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_blocker_pid: Option<i32>,
     /// The LSN up to which commits are visible to the instance's snapshots.
     pub lsn: u64,
     /// The replication lag: how long the last batch of log records from the writer took to become visible, or has been
@@ -97,6 +106,12 @@ impl Member {
     /// Returns the instance's name, `instance-N`.
     pub fn name(&self) -> String {
         format!("instance-{}", self.id)
+    }
+
+    /// Returns the instance's rank as the next writer: the lowest tier comes first. An instance that reports none has
+    /// the default of the setting.
+    pub fn promotion_tier(&self) -> u8 {
+        self.promotion_tier.unwrap_or(1)
     }
 
     /// Returns the replication lag. If a reader's heartbeats have stopped, the time since its last heartbeat is added,

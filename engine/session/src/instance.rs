@@ -9,6 +9,7 @@ use crate::archive::ArchiveControl;
 use crate::autovacuum::Autovacuum;
 use crate::configuration_files::ConfigurationFiles;
 use crate::notify::Notifications;
+use crate::session::ConnectionSlot;
 use crate::session_handle::SessionHandle;
 use crate::set::AlterSystemChange;
 use crate::timers::TimerService;
@@ -107,6 +108,8 @@ pub(crate) type SessionWakeCallback = Arc<Mutex<Option<Box<dyn Fn() + Send + Syn
 /// A session's entry in the registry, through which other sessions access it.
 struct RegisteredSession {
     is_worker: bool,
+    /// Whether the session takes one of `max_connections`.
+    takes_slot: bool,
     secret: CancelSecret,
     handle: SessionHandle,
     waker: SessionWakeCallback,
@@ -471,11 +474,11 @@ impl Instance {
         self.sessions.lock().len()
     }
 
-    /// Returns how many more clients may connect after this session, or `None` if it is a worker.
+    /// Returns how many more clients may connect after this session, or `None` if it takes no connection slot.
     pub(crate) fn free_connection_count(&self, process_id: i32) -> Option<i64> {
         let sessions = self.sessions.lock();
-        sessions.get(&process_id).filter(|session| !session.is_worker)?;
-        let clients = sessions.values().filter(|session| !session.is_worker).count();
+        sessions.get(&process_id).filter(|session| session.takes_slot)?;
+        let clients = sessions.values().filter(|session| session.takes_slot).count();
         Some(self.settings.read().int(Parameter::MaxConnections) - clients as i64)
     }
 
@@ -488,6 +491,7 @@ impl Instance {
     pub(crate) fn register(
         self: &Arc<Self>,
         is_worker: bool,
+        slot: ConnectionSlot,
         logged_id: Option<i32>,
         cancel_key: Option<(i32, CancelSecret)>,
         backend: impl FnOnce(i32) -> Arc<Interrupts>,
@@ -498,9 +502,8 @@ impl Instance {
         }
         let mut sessions = self.sessions.lock();
         let limit = self.settings.read().int(Parameter::MaxConnections) as usize;
-        let clients = || sessions.values().filter(|session| !session.is_worker).count();
-        let is_full = |limit: usize| !is_worker && sessions.len() >= limit && clients() >= limit;
-        if is_full(limit) {
+        let clients = || sessions.values().filter(|session| session.takes_slot).count();
+        if !is_worker && slot == ConnectionSlot::Ordinary && sessions.len() >= limit && clients() >= limit {
             return fatal(code::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
         }
         let mut process_id = logged_id.unwrap_or_else(|| self.allocate_process_id());
@@ -514,6 +517,7 @@ impl Instance {
         let handle = SessionHandle::new(backend(process_id), Arc::clone(&waker));
         let registered = RegisteredSession {
             is_worker,
+            takes_slot: !is_worker && slot != ConnectionSlot::Console,
             secret,
             handle: handle.clone(),
             waker: Arc::clone(&waker),

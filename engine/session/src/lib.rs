@@ -76,7 +76,7 @@ pub use redoubt_statement::client::{Client, CopyReadResult, Format, OutputColumn
 pub use redoubt_statement::executor_choice::register_columnar_engine;
 pub use redoubt_statement::session_info::EncryptionInfo;
 pub use redoubt_statement::settings;
-pub use session::{Session, SessionStart};
+pub use session::{ConnectionSlot, Session, SessionStart};
 pub use session_handle::SessionHandle;
-pub use session_move::MovedSession;
+pub use session_move::{MovedSession, MovedStatistics};
 pub use set::AlterSystemChange;

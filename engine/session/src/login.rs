@@ -2,6 +2,7 @@
 
 use crate::instance::{Instance, SessionRegistration};
 use crate::login_settings::LoginRoleSettings;
+use crate::session::{ConnectionSlot, SessionStart};
 use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::rows::{PgDatabase, PgDbRoleSetting};
 use redoubt_catalog::{CatalogView, PageStore, RdsRole, index_oids as index};
@@ -77,8 +78,9 @@ pub(crate) fn look_up_login(
     registration: &SessionRegistration,
     user: &str,
     database: &str,
-    is_admitted: bool,
+    start: &SessionStart,
 ) -> PgResult<LoginInfo> {
+    let is_admitted = start.bypasses_login_checks;
     let txn = instance.shared.engine.txns().begin(backend, Isolation::ReadCommitted);
     let role = with_catalog(instance, &txn, |catalog| catalog.role_by_name(user))?.ok_or_else(|| {
         fatal_error(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" does not exist"))
@@ -112,8 +114,13 @@ pub(crate) fn look_up_login(
         ));
     }
     if !role.rolsuper {
-        check_reserved_connections(instance, &txn, role.oid)?;
-        check_limits(instance, &txn, &row, role.oid, user, role.rolconnlimit)?;
+        if start.slot == ConnectionSlot::Ordinary {
+            check_reserved_connections(instance, &txn, role.oid)?;
+        }
+        check_connect_privilege(instance, &txn, &row, role.oid)?;
+        if start.slot != ConnectionSlot::Moved {
+            check_limits(instance, &row, role.oid, user, role.rolconnlimit)?;
+        }
     }
     // `pg_db_role_setting` has no cache, so a change of it may have been committed asynchronously.
     let last_commit = instance.last_asynchronous_commit_lsn();
@@ -134,16 +141,20 @@ pub(crate) fn look_up_login(
     })
 }
 
-/// Rejects ordinary users when only reserved connection slots remain. PostgreSQL versions without
-/// `reserved_connections` reserve none.
+/// Rejects ordinary users when only reserved connection slots remain.
 fn check_reserved_connections(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
     const ROLE_PG_USE_RESERVED_CONNECTIONS: Oid = 4550;
-    let free =
-        Parameter::ReservedConnections.exists().then(|| instance.free_connection_count(txn.backend().pid()));
-    let Some(free) = free.flatten() else { return Ok(()) };
-    let [for_superusers, for_members] =
-        [Parameter::SuperuserReservedConnections, Parameter::ReservedConnections]
-            .map(|count| instance.settings().int(count));
+    let Some(free) = instance.free_connection_count(txn.backend().pid()) else { return Ok(()) };
+    let for_superusers = instance.settings().int(Parameter::SuperuserReservedConnections);
+    if !Parameter::ReservedConnections.exists() {
+        let message = "remaining connection slots are reserved for non-replication superuser connections";
+        return if free < for_superusers {
+            Err(fatal_error(code::TOO_MANY_CONNECTIONS, message.into()))
+        } else {
+            Ok(())
+        };
+    }
+    let for_members = instance.settings().int(Parameter::ReservedConnections);
     let needed = if free < for_superusers {
         "the SUPERUSER attribute"
     } else if free < for_superusers + for_members
@@ -161,16 +172,7 @@ fn check_reserved_connections(instance: &Instance, txn: &Txn, role: Oid) -> PgRe
     ))
 }
 
-/// Checks the restrictions on ordinary users: the CONNECT privilege, and the connection limits of the database and the
-/// role.
-fn check_limits(
-    instance: &Instance,
-    txn: &Txn,
-    row: &PgDatabase,
-    role: Oid,
-    user: &str,
-    role_limit: i32,
-) -> PgResult<()> {
+fn check_connect_privilege(instance: &Instance, txn: &Txn, row: &PgDatabase, role: Oid) -> PgResult<()> {
     let name = &row.datname;
     let held = with_catalog(instance, txn, |catalog| {
         catalog.privileges_on_object(role, AclObjectKind::Database, row.datdba, row.datacl.as_ref())
@@ -180,6 +182,18 @@ fn check_limits(
         return Err(fatal_error(code::INSUFFICIENT_PRIVILEGE, message)
             .detail("User does not have CONNECT privilege."));
     }
+    Ok(())
+}
+
+/// Checks the connection limits of the database and the role.
+fn check_limits(
+    instance: &Instance,
+    row: &PgDatabase,
+    role: Oid,
+    user: &str,
+    role_limit: i32,
+) -> PgResult<()> {
+    let name = &row.datname;
     let (there, own) = instance.count_sessions(row.oid, role);
     let over = |limit: i32, count: usize| usize::try_from(limit).is_ok_and(|limit| count > limit);
     if over(row.datconnlimit, there) {

@@ -47,11 +47,25 @@ pub struct SessionStart {
     /// Whether this is a background worker's session. It does not count towards any CONNECTION LIMIT, and DROP DATABASE
     /// terminates it.
     pub is_background: bool,
+    /// Which limits on connections apply.
+    pub slot: ConnectionSlot,
     /// The process ID under which the new connection has already been logged, for `log_connections`. The session must
     /// use this ID.
     pub logged_pid: Option<i32>,
     /// The number of lines that have been logged under that ID.
     pub logged_lines: u64,
+}
+
+/// How a session counts against the limits on connections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ConnectionSlot {
+    /// The session needs one of `max_connections`, and a reserved one only if its role may use that.
+    #[default]
+    Ordinary,
+    /// Another instance has admitted the session. It counts, but no limit refuses it.
+    Moved,
+    /// The session is outside `max_connections`, because the console limits the number of its sessions itself.
+    Console,
 }
 
 /// The session of one client connection. It runs only when its connection calls it. It never waits for its own commits:
@@ -131,7 +145,7 @@ impl Session {
     ) -> PgResult<Session> {
         let (mut backend, logged_id) = (None, start.logged_pid);
         let logged_lines = start.logged_lines;
-        let registration = instance.register(is_worker, logged_id, cancel_key, |process_id| {
+        let registration = instance.register(is_worker, start.slot, logged_id, cancel_key, |process_id| {
             let connected = instance.shared.engine.txns().connect(process_id);
             let interrupts = connected.interrupts().clone();
             backend = Some(connected);
@@ -161,9 +175,8 @@ impl Session {
     ) -> PgResult<Session> {
         let (user, database_name) = Self::requested_user_and_database(&start);
         let (now, seen_reload_count) = (timestamp::now_us(), instance.reload_count());
-        let bypasses = start.bypasses_login_checks;
         let found =
-            crate::login::look_up_login(instance, &backend, &registration, &user, &database_name, bypasses)?;
+            crate::login::look_up_login(instance, &backend, &registration, &user, &database_name, &start)?;
         let (settings, warnings) = Self::initial_settings(instance, &start, &user, &found, roles)?;
         let replication = crate::replication::admit_replication_connection(
             instance,

@@ -13,12 +13,15 @@
 
 mod login;
 mod statements;
+mod statistics;
+
+pub use statistics::MovedStatistics;
 
 use crate::CancelSecret;
 use crate::activity::{Activity, MovedActivity};
 use crate::advisory::MovedLock;
 use crate::instance::Instance;
-use crate::session::Session;
+use crate::session::{ConnectionSlot, Session};
 use login::MovedLogin;
 use redoubt_buffer::RelNode;
 use redoubt_commands::sequence::CachedSequenceState;
@@ -178,6 +181,22 @@ impl Session {
         })
     }
 
+    /// Exports the state of a session on the writer that would be the same on a reader. Returns `None` if the session has
+    /// to stay, which it can do unharmed. A reader has no notifications, and its advisory locks are its own.
+    pub fn export_for_reader(&mut self) -> Option<MovedSession> {
+        let needs_writer = self.has_session_locks()
+            || !self.instance.notifications.channels(self.process_id()).is_empty()
+            || &*self.settings.text(Parameter::DefaultTransactionIsolation) == "serializable";
+        if needs_writer {
+            return None;
+        }
+        let moved = self.export_for_move().ok();
+        if self.txn.get().is_some() {
+            self.abort();
+        }
+        moved
+    }
+
     fn check_may_move(&self) -> Result<(), &'static str> {
         let Session {
             // These fields are exported, to the extent defined by their own export methods.
@@ -240,6 +259,23 @@ impl Session {
     /// # Errors
     /// Fails if [`Session::start`] or SET ROLE fails.
     pub fn resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<Session> {
+        Self::resume_in_slot(instance, moved, ConnectionSlot::Moved)
+    }
+
+    /// Tries out whether a session that could also stay where it is can be resumed here, within the limits on
+    /// connections.
+    ///
+    /// # Errors
+    /// Returns the error that a new connection or [`Session::resume`] would get.
+    pub fn check_can_resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<()> {
+        Self::resume_in_slot(instance, moved, ConnectionSlot::Ordinary).map(drop)
+    }
+
+    fn resume_in_slot(
+        instance: &Arc<Instance>,
+        moved: MovedSession,
+        slot: ConnectionSlot,
+    ) -> PgResult<Session> {
         let MovedSession {
             login,
             cancel_key,
@@ -255,7 +291,7 @@ impl Session {
             details,
         } = moved;
         let mut session =
-            Session::start_client_or_worker(instance, login.to_session_start(), false, Some(cancel_key))?;
+            Session::start_client_or_worker(instance, login.to_session_start(slot), false, Some(cancel_key))?;
         if session.process_id() != cancel_key.0 {
             return Err(PgError::unsupported("moving a session whose process ID is in use"));
         }

@@ -2,6 +2,7 @@
 
 mod access_rules;
 mod archive;
+mod readers;
 
 use super::{Status, TopologyKind};
 use crate::admin::nodes::RegisteredMember;
@@ -21,7 +22,7 @@ use crate::error::{Error, ErrorClass, Result};
 use crate::instance::reports::WriterStatus;
 use crate::program::shell_quote;
 use redoubt_commands::unknown_settings;
-use redoubt_session::cluster::{ReplayHold, Role};
+use redoubt_session::cluster::Role;
 use redoubt_session::settings::{Parameter, Settings};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,7 +102,12 @@ impl Diagnosis {
         last.iter().for_each(|last| findings.check_omitted_start_options(last));
         if !pending_restart.is_empty() {
             let problem = format!("changed settings require a restart: {}", pending_restart.join(", "));
-            findings.warn(problem, "stop the server, and start it again");
+            let remedy =
+                match crate::admin::restart::settings_needing_stop(&status, &pending_restart).is_empty() {
+                    true => format!("run this, which keeps the sessions: {}", format_command("restart", dir)),
+                    false => "stop the server, and start it again".into(),
+                };
+            findings.warn(problem, remedy);
         }
         let DiagnosisBuilder { verdict, problems, warnings, topology, .. } = findings;
         let start_command = last.map(|last| start_command(dir, &topology, &last.options));
@@ -489,25 +495,7 @@ impl DiagnosisBuilder {
                 Role::Starting => {
                     self.add_degraded(format!("{name} is starting"), "wait; if this persists, see its log")
                 }
-                Role::Reader if lag_s >= MAX_READER_LAG_S => {
-                    let cause = member.replay_hold.map(|hold| format!(": {}", hold.describe()));
-                    let advice = match member.replay_hold {
-                        None => "check its load and its network".into(),
-                        Some(ReplayHold::Paused) => {
-                            format!("run SELECT pg_wal_replay_resume() on port {}", member.port)
-                        }
-                        Some(ReplayHold::Conflict) => {
-                            format!(
-                                "end that transaction on port {}, or lower max_standby_streaming_delay",
-                                member.port
-                            )
-                        }
-                    };
-                    self.add_degraded(
-                        format!("{name} is {lag_s} s behind the writer{}", cause.unwrap_or_default()),
-                        advice,
-                    )
-                }
+                Role::Reader if lag_s >= MAX_READER_LAG_S => self.report_lagging_reader(member, status.mode),
                 _ => {}
             }
         }

@@ -4,18 +4,22 @@
 
 use super::Router;
 use super::remote::Command;
-use crate::cluster::addresses::WaitingClient;
-use crate::cluster::link::RouterMessage;
+use crate::cluster::addresses::{RoutingTarget, WaitingClient, open_file_limit};
+use crate::cluster::link::{RouterLink, RouterMessage};
+use crate::cluster::router_client::{read_and_zero_file, to_memory_file};
 use crate::error::{Error, Result};
 use redoubt_session::CancelSecret;
 use redoubt_session::cluster::Member;
-use redoubt_wire::ConnectionAddresses;
+use redoubt_wire::{ConnectionAddresses, SecretBytes};
 use serde::{Deserialize, Serialize};
-use std::os::fd::OwnedFd;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 /// The maximum number of clients handed to an instance each time it reports that it is ready for them. This many
 /// messages fit in the socket's buffer.
 const MAX_CLIENTS_PER_DELIVERY: usize = 32;
+/// The router keeps a sixteenth of its open files for itself, up to this number.
+const MAX_RESERVED_FILES: usize = 1024;
 
 /// An operation that a router performs for another router or for itself. Instances are identified by their run IDs,
 /// which are random IDs of their processes.
@@ -36,6 +40,7 @@ pub(super) enum RouterCall {
     },
     Tasks(u64),
     Warm(u64),
+    OfferSession(u64),
     Client {
         run: u64,
         ends: Option<ConnectionAddresses>,
@@ -44,6 +49,8 @@ pub(super) enum RouterCall {
         /// Whether the client runs as the calling router's user or as root. Release 0.6.0 does not send it.
         #[serde(default)]
         is_owner: bool,
+        /// The target of the address that a new client has connected to. Release 0.6.0 does not send it.
+        target: Option<RoutingTarget>,
     },
     Cancel {
         run: u64,
@@ -67,9 +74,10 @@ pub(super) enum FailureNoticeRecipient {
 
 pub(super) struct OutgoingCall {
     pub(super) call: RouterCall,
-    /// The file descriptors sent with this request: none, a socket, or a client's socket and a file with its serialised
-    /// session.
+    /// The socket that is sent with this request, if any.
     pub(super) files: Vec<OwnedFd>,
+    /// The serialised session of a client that moves.
+    pub(super) session: Option<SecretBytes>,
     failure_recipient: FailureNoticeRecipient,
 }
 
@@ -81,7 +89,7 @@ impl Router {
         files: Vec<OwnedFd>,
         on_failure: FailureNoticeRecipient,
     ) {
-        let parcel = OutgoingCall { call, files, failure_recipient: on_failure };
+        let parcel = OutgoingCall { call, files, session: None, failure_recipient: on_failure };
         if let Some((peers, address)) = self.peers.as_ref().zip(self.router_address_of_instance(to)) {
             peers.forward_calls(address, vec![parcel]);
         } else if !self.execute_locally(&parcel.call, &parcel.files) {
@@ -101,13 +109,13 @@ impl Router {
             }
             RouterCall::Tasks(run) => self.send_to(run, &RouterMessage::Tasks, files),
             RouterCall::Warm(run) => self.send_to(run, &RouterMessage::Warm, files),
-            RouterCall::Client { run, ends, router, is_owner } => {
-                self.is_instance_serving(run)
-                    && self.send_to(
-                        run,
-                        &RouterMessage::Client { ends, router: Some(router), is_owner },
-                        files,
-                    )
+            RouterCall::OfferSession(run) => {
+                self.is_instance_serving(run) && self.send_to(run, &RouterMessage::OfferSession, files)
+            }
+            RouterCall::Client { run, ends, router, is_owner, ref target } => {
+                let message =
+                    RouterMessage::Client { ends, router: Some(router), is_owner, target: target.clone() };
+                self.is_instance_serving(run) && self.send_to(run, &message, files)
             }
             RouterCall::Cancel { run, pid, secret } => {
                 self.send_to(run, &RouterMessage::Cancel { pid, secret }, &[])
@@ -118,7 +126,7 @@ impl Router {
 
     pub(super) fn on_undelivered_call(
         &mut self,
-        OutgoingCall { call, files, failure_recipient: on_failure }: OutgoingCall,
+        OutgoingCall { call, mut files, session, failure_recipient: on_failure }: OutgoingCall,
     ) {
         match on_failure {
             FailureNoticeRecipient::Nobody => {}
@@ -144,7 +152,9 @@ impl Router {
             FailureNoticeRecipient::Client { address, since_ms: waiting_since_ms } => {
                 let waiting = &mut self.endpoints[address].waiting_clients;
                 let at = waiting.partition_point(|client| client.waiting_since_ms <= waiting_since_ms);
-                waiting.insert(at, WaitingClient { files, waiting_since_ms, assigned_instance: None });
+                if let Some(socket) = files.pop() {
+                    waiting.insert(at, WaitingClient::new(socket, session, waiting_since_ms));
+                }
             }
         }
     }
@@ -170,10 +180,30 @@ impl Router {
             vec![OutgoingCall {
                 call: RouterCall::Dial(socket),
                 files,
+                session: None,
                 failure_recipient: FailureNoticeRecipient::Nobody,
             }],
         );
         Ok(RouterMessage::Dialed { is_local: false })
+    }
+
+    /// Queues a session that has left its instance at the endpoint with index `at`. `files` are its socket and its
+    /// serialised state.
+    pub(super) fn queue_session(&mut self, at: usize, files: Vec<OwnedFd>, accepted_by: Option<u64>) {
+        let Ok([socket, file]) = <[OwnedFd; 2]>::try_from(files) else { return };
+        // The kernel assigns the lowest free descriptor. Without the last ones, the router could not elect a writer.
+        let limit = open_file_limit();
+        if socket.as_raw_fd() as usize >= limit - MAX_RESERVED_FILES.min(limit / 16) {
+            return tracing::warn!("a moving session was ended: the limit on open files is nearly reached");
+        }
+        match read_and_zero_file(file) {
+            Ok(session) => {
+                let client =
+                    WaitingClient { accepted_by, ..WaitingClient::new(socket, Some(session), self.now_ms) };
+                self.endpoints[at].waiting_clients.push_back(client);
+            }
+            Err(error) => tracing::warn!(%error, "a moving session could not be read"),
+        }
     }
 
     /// Accepts client connections. Each is passed to an instance on this machine, or proxied to one on another machine.
@@ -212,21 +242,28 @@ impl Router {
             let (taken, left) =
                 address.waiting_clients.drain(..).partition(|client| client.assigned_instance == Some(to.id));
             address.waiting_clients = left;
-            for WaitingClient { files, waiting_since_ms, .. } in taken {
-                let is_new = files.len() == 1;
+            for WaitingClient { socket, session, waiting_since_ms, .. } in taken {
+                let is_new = session.is_none();
                 // This fails if the client has gone. A moved session already has its addresses, and the instance
                 // expects it in any case.
-                let ends = if is_new { redoubt_wire::connection_addresses(&files[0]) } else { Ok(None) };
+                let ends = if is_new { redoubt_wire::connection_addresses(&socket) } else { Ok(None) };
                 let Ok(ends) = ends else { continue };
                 // The instance has no TCP socket on which to set keepalives. A moved session keeps the ones it has.
-                if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&files[0])) {
+                if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&socket)) {
                     tracing::warn!(%error, "could not enable TCP keepalives");
                 }
-                let is_owner = is_new && peers.is_client_the_owner(&files[0]);
+                let is_owner = is_new && peers.is_client_the_owner(&socket);
                 let on_failure = FailureNoticeRecipient::Client { address: at, since_ms: waiting_since_ms };
                 let parcel = OutgoingCall {
-                    call: RouterCall::Client { run: to.run, ends, router: self.id, is_owner },
-                    files,
+                    call: RouterCall::Client {
+                        run: to.run,
+                        ends,
+                        router: self.id,
+                        is_owner,
+                        target: is_new.then(|| address.target.clone()),
+                    },
+                    files: vec![socket],
+                    session,
                     failure_recipient: on_failure,
                 };
                 if is_new { peers.forward_calls(other, vec![parcel]) } else { sessions.push(parcel) }
@@ -244,13 +281,7 @@ impl Router {
             address.waiting_clients.retain(|client| {
                 let is_taken = room > 0
                     && client.assigned_instance == id
-                    && local
-                        .link
-                        .send(
-                            &RouterMessage::Client { ends: None, router: None, is_owner: false },
-                            &client.files,
-                        )
-                        .is_ok();
+                    && send_client(&local.link, client, &address.target).is_ok();
                 room -= usize::from(is_taken);
                 !is_taken
             });
@@ -260,4 +291,12 @@ impl Router {
     fn is_instance_serving(&self, run: u64) -> bool {
         self.serving_instances().any(|member| member.run == run)
     }
+}
+
+/// Gives a client to an instance on this machine.
+fn send_client(link: &RouterLink, client: &WaitingClient, target: &RoutingTarget) -> io::Result<()> {
+    let session = client.session.as_deref().map(to_memory_file).transpose()?;
+    let files = Vec::from_iter(std::iter::once(&client.socket).chain(&session).map(AsFd::as_fd));
+    let target = client.session.is_none().then(|| target.clone());
+    link.send_borrowed(&RouterMessage::Client { ends: None, router: None, is_owner: false, target }, &files)
 }

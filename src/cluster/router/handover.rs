@@ -13,6 +13,7 @@ use super::{LocalConnection, Router};
 use crate::cluster::addresses::{ClientEndpoint, WaitingClient};
 use crate::cluster::link::RouterLink;
 use crate::cluster::restart::{HandoverFileIndex, HandoverFiles};
+use crate::cluster::router_client::read_and_zero_file;
 use crate::error::Result;
 use redoubt_protocol::{RouterElectionState, WriterAppointment};
 use redoubt_session::cluster::Member;
@@ -89,7 +90,7 @@ impl Router {
         !self.is_store_down
             && self.pending_role_change_count == 0
             && self.connections.iter().all(is_steady)
-            && !self.endpoints.iter().any(ClientEndpoint::has_sessions_awaiting_reader)
+            && !self.endpoints.iter().any(ClientEndpoint::has_moving_sessions)
             && self.peers.as_ref().is_none_or(|peers| !peers.has_sockets_suspended_by_peer())
     }
 
@@ -99,7 +100,7 @@ impl Router {
         let others = self.recent_gossip().map(|said| (said.router, said.clone())).collect();
         for (sockets, clients) in self.endpoints.into_iter().map(ClientEndpoint::into_sockets) {
             listeners.extend(files.add_all(sockets));
-            waiting.push(clients.into_iter().map(|client| files.add_all(client.files)).collect());
+            waiting.push(clients.into_iter().map(|client| vec![files.add(client.socket)]).collect());
         }
         if let Some(peers) = &self.peers {
             listeners.push(files.add(peers.listener.as_fd().try_clone_to_owned()?));
@@ -159,11 +160,11 @@ impl Router {
     ) -> Result<OwnedFd> {
         for (address, clients) in self.endpoints.iter_mut().zip(left.waiting) {
             for client in clients {
-                address.waiting_clients.push_back(WaitingClient {
-                    files: files.take_all(&client)?,
-                    waiting_since_ms: 0,
-                    assigned_instance: None,
-                });
+                // Release 0.6.0 also hands over moving sessions.
+                let mut taken = files.take_all(&client)?.into_iter();
+                let socket = taken.next().ok_or("a waiting client was not handed over")?;
+                let session = taken.next().map(read_and_zero_file).transpose()?;
+                address.waiting_clients.push_back(WaitingClient::new(socket, session, 0));
             }
         }
         for (
@@ -176,7 +177,10 @@ impl Router {
             },
         ) in left.locals
         {
-            member.iter().for_each(|member| self.election.on_instance_started(key, member.id, 0));
+            if let Some(member) = &member {
+                self.election.on_instance_started(key, member.id, 0);
+                self.election.set_promotion_tier(key, member.promotion_tier());
+            }
             self.connections.insert(
                 key,
                 LocalConnection {

@@ -240,7 +240,7 @@ impl Peers {
             let mut failed = Vec::new();
             for parcel in parcels {
                 let client = peers.proxied_client_guard(&parcel.call);
-                let called = match parcel.files.get(1) {
+                let called = match parcel.session.as_deref() {
                     _ if !failed.is_empty() => Ok(None),
                     Some(session) => peers.send_session_to_router(to, &parcel.call, session).await,
                     None => Ok(peers.call(to, &parcel.call).await.ok()),
@@ -277,15 +277,13 @@ impl Peers {
         &self,
         to: SocketAddr,
         call: &RouterCall,
-        session: &OwnedFd,
+        session: &[u8],
     ) -> io::Result<Option<Connection>> {
-        let (Ok(session), Ok(Ok(mut connection))) =
-            (router_client::read_memory_file(session), timeout(CALL_TIMEOUT, self.connect(to)).await)
-        else {
+        let Ok(Ok(mut connection)) = timeout(CALL_TIMEOUT, self.connect(to)).await else {
             return Ok(None);
         };
         let exchange = async {
-            send_message(&mut connection, &(self.address, call), &session).await?;
+            send_message(&mut connection, &(self.address, call), session).await?;
             read_message::<Option<bool>>(&mut connection).await
         };
         let (answer, _) = tokio::select! {

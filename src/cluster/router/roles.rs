@@ -4,7 +4,7 @@
 use super::Router;
 use super::delivery::{FailureNoticeRecipient, RouterCall};
 use super::store::StoreJob;
-use crate::cluster::addresses::ClientEndpoint;
+use crate::cluster::addresses::{ClientEndpoint, open_file_limit};
 use crate::cluster::link::RouterMessage;
 use crate::cluster::{MAX_INSTANCES, SWITCHOVER_TIMEOUT_MESSAGE};
 use crate::error::{Error, Result};
@@ -177,6 +177,7 @@ impl Router {
             RequestedRoleChange::Switchover { to } => {
                 let writer = self.serving_writer().ok_or(Error::FailoverUnderWay)?.run;
                 let successor = self.choose_successor(to)?;
+                self.check_open_files_suffice(writer, successor)?;
                 self.connections
                     .entry(asker)
                     .and_modify(|local| local.pending_switchover = Some((self.now_ms, writer)));
@@ -195,6 +196,26 @@ impl Router {
             Vec::new(),
             FailureNoticeRecipient::Requester(asker),
         );
+        Ok(())
+    }
+
+    /// Refuses a switchover after which the sessions would take the open files that are reserved for storage.
+    fn check_open_files_suffice(&self, writer: u64, successor: u64) -> Result<()> {
+        let members = self.members();
+        let sessions_of =
+            |run| members.iter().find(|member| member.run == run).map_or(0, |member| member.connections);
+        let moving = sessions_of(writer);
+        // A router needs two files for each session that it forwards to another machine.
+        let forwarding = if self.peers.is_some() { 2 * moving } else { 0 };
+        let needed = forwarding.max(moving + sessions_of(successor));
+        if needed as u64 > redoubt_wire::unreserved_descriptor_count() {
+            let limit = open_file_limit();
+            return Err(format!(
+                "the sessions would take {needed} open files in one process, too many for its limit of {limit}; \
+                 close some, or raise the limit"
+            )
+            .into());
+        }
         Ok(())
     }
 

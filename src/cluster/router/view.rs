@@ -76,6 +76,7 @@ impl Router {
             run_id: member.run,
             instance_number: member.id,
             applied_lsn: member.lsn,
+            promotion_tier: member.promotion_tier(),
         });
         let announcement = RouterElectionState { appointment, has_writer, fenced_epoch, candidate };
         self.election.on_announcement(router, &announcement, self.now_ms);

@@ -36,6 +36,7 @@ const PER_MACHINE_SETTINGS: &[&str] = &[
     "redoubt.max_capacity",
     "redoubt.memory_limit",
     "redoubt.min_capacity",
+    "redoubt.promotion_tier",
     "redoubt.shards",
     "redoubt.tsearch_data",
     "shared_buffers",

@@ -7,25 +7,12 @@ use crate::cluster::RouterHandoverState;
 use crate::cluster::restart::HandoverFiles;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
+use crate::datadir::supervisor_socket::PRESERVED_SETTINGS;
 use crate::error::Result;
 use crate::launch::supervisor_requests::SupervisorSocket;
 use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
-
-/// The settings that the running instances depend on. They keep their values when the supervisor upgrades itself, even
-/// if the configuration files have changed.
-const PRESERVED_SETTINGS: [Parameter; 9] = [
-    Parameter::ConsoleAddress,
-    Parameter::DataApiPort,
-    Parameter::ListenAddresses,
-    Parameter::MaxReaders,
-    Parameter::PauseAfter,
-    Parameter::Port,
-    Parameter::UnixSocketDirectories,
-    Parameter::WriterConsolePort,
-    Parameter::WriterLease,
-];
 
 /// The supervisor's state, which is passed across `exec` when it upgrades itself. Its format is part of the instance
 /// protocol.

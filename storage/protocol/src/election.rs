@@ -50,6 +50,8 @@ pub struct Candidate {
     /// The LSN up to which the instance has applied the writer's log, or zero before it has attached to the writer as a
     /// reader.
     pub applied_lsn: u64,
+    /// The operator's order of the candidates. A lower tier is preferred.
+    pub promotion_tier: u8,
 }
 
 /// The state that a router sends to the other routers, at every heartbeat interval and whenever it changes.
@@ -154,11 +156,18 @@ impl Election {
 
     /// Registers an instance that has started on this machine.
     pub fn on_instance_started(&mut self, run_id: u64, instance_number: u16, now_ms: u64) {
-        let candidate = Candidate { run_id, instance_number, applied_lsn: 0 };
+        let candidate = Candidate { run_id, instance_number, applied_lsn: 0, promotion_tier: 0 };
         self.instances.insert(
             run_id,
             Instance { candidate, role: InstanceRole::Eligible, last_heartbeat_ms: now_ms, volume_epoch: 0 },
         );
+    }
+
+    /// Sets the [`Candidate::promotion_tier`] of an instance on this machine.
+    pub fn set_promotion_tier(&mut self, run: u64, tier: u8) {
+        if let Some(instance) = self.instances.get_mut(&run) {
+            instance.candidate.promotion_tier = tier;
+        }
     }
 
     /// Handles a heartbeat that an instance sent at `heartbeat_sent_ms` on its own clock. `epoch` is zero until the
@@ -335,13 +344,17 @@ impl Election {
                 None => self.local_writer().is_none().then(|| next(self.router_id, None)),
             };
         }
-        let takeover = next(self.router_id, Some(self.best_local_candidate(now_ms)?.run_id));
+        let own = self.best_local_candidate(now_ms)?;
+        let takeover = next(self.router_id, Some(own.run_id));
+        // A router with a preferred candidate gets a lease's head start. It is not waited for any longer, because it may
+        // be unable to reach the metadata store.
+        let must_yield = self.has_peer_with_lower_tier(&own, now_ms);
+        let earliest_ms = self.stored_record.first_seen_ms + if must_yield { self.lease_ms } else { 0 };
         if appointment.writer_run_id.is_none() {
-            return Some(takeover);
+            return (!must_yield || now_ms > earliest_ms).then_some(takeover);
         }
         let challenge = ElectionRecord { appointment, is_writer_suspected_dead: true };
-        let has_stood = self.stored_record.record == challenge
-            && now_ms > self.stored_record.first_seen_ms + self.lease_ms;
+        let has_stood = self.stored_record.record == challenge && now_ms > earliest_ms + self.lease_ms;
         let may_take_over = has_stood || self.bugs.has(InjectedBug::DeposedWithoutChallenge);
         (now_ms > self.writer_presumed_alive_until_ms).then_some(if may_take_over {
             takeover
@@ -370,9 +383,20 @@ impl Election {
         alive.map(|instance| instance.candidate).max_by_key(|candidate| self.candidate_rank(candidate))
     }
 
-    fn candidate_rank(&self, candidate: &Candidate) -> (bool, u64, Reverse<u16>) {
+    fn has_peer_with_lower_tier(&self, own: &Candidate, now_ms: u64) -> bool {
+        let heard = self.peer_routers.values().filter(|(_, heard_ms)| self.is_recent(*heard_ms, now_ms));
+        heard.filter_map(|(candidate, _)| *candidate).any(|other| {
+            other.promotion_tier < own.promotion_tier
+                && self.candidate_rank(&other) > self.candidate_rank(own)
+        })
+    }
+
+    /// A reader comes before any instance that is still starting, whatever their tiers.
+    fn candidate_rank(&self, candidate: &Candidate) -> (bool, bool, Reverse<u8>, u64, Reverse<u16>) {
         (
             Some(candidate.run_id) == self.successor_run_id,
+            candidate.applied_lsn > 0,
+            Reverse(candidate.promotion_tier),
             candidate.applied_lsn,
             Reverse(candidate.instance_number),
         )

@@ -1,6 +1,7 @@
 //! The serialized state of a connection that is handed over. It may contain TLS keys, so it stays in memory and no part
 //! of it is logged.
 
+use super::ReadAddress;
 use crate::SecretBytes;
 use crate::tls::SerializedTlsState;
 use redoubt_session::MovedSession;
@@ -20,6 +21,8 @@ pub(crate) struct MovedConnection {
     pub(crate) manifest: Option<u64>,
     /// The routers that have forwarded the connection so far.
     pub(crate) routers: BTreeSet<u16>,
+    /// The address that the client connected to, if that is known and is meant for readers.
+    pub(crate) read_address: Option<ReadAddress>,
     /// Input from the client that has not been processed yet.
     #[serde(skip)]
     pub(crate) input: Vec<u8>,
@@ -27,7 +30,7 @@ pub(crate) struct MovedConnection {
 
 impl MovedConnection {
     /// Encodes the connection as a line of JSON, followed by the unprocessed input.
-    pub(super) fn encode(self) -> SecretBytes {
+    pub(crate) fn encode(self) -> SecretBytes {
         let mut bytes = SecretBytes::default();
         serde_json::to_writer(&mut bytes, &self).expect("a session is JSON");
         bytes.append(b"\n");

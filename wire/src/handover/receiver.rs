@@ -1,16 +1,21 @@
 //! The receiving side of a handover, and the report on each session's outcome.
 
+use crate::SecretBytes;
 use parking_lot::{Condvar, Mutex};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_session::{Instance, MovedSession, Session};
+use redoubt_session::{Instance, MovedSession, MovedStatistics, Session};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum number of sessions that a handover report lists by name for each reason why sessions were not moved. The
 /// server log lists all of them.
 const MAX_SESSIONS_LISTED_PER_REASON: usize = 10;
+/// The prefix that tells serialized statistics from a serialized connection.
+const STATISTICS_PREFIX: &[u8] = b"statistics ";
 
 /// A report on which sessions were handed over and which ended when an instance stepped down as the writer.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -41,10 +46,18 @@ pub struct HandoverManifest {
     pub(super) lock_holders: usize,
     /// How many of the sessions LISTEN on a channel.
     pub(super) listeners: usize,
+    /// Whether statistics follow the sessions. Release 0.6.0 sends none.
+    #[serde(default)]
+    pub(super) has_statistics: bool,
     pub(super) report: HandoverReport,
 }
 
 impl HandoverManifest {
+    /// Returns the number of sessions that are being handed over.
+    pub fn session_count(&self) -> usize {
+        self.sessions
+    }
+
     fn has_listening_sessions(&self) -> bool {
         self.listeners > 0
     }
@@ -67,7 +80,31 @@ impl HandoverReport {
     }
 }
 
+/// Serializes the instance's statistics for the handover with this ID, in the form of a session.
+pub(super) fn encode_statistics(instance: &Instance, number: u64) -> Option<(OwnedFd, SecretBytes)> {
+    let mut bytes = SecretBytes::from(STATISTICS_PREFIX.to_vec());
+    serde_json::to_writer(&mut bytes, &(number, instance.export_statistics())).ok()?;
+    Some((UnixStream::pair().ok()?.0.into(), bytes))
+}
+
 impl HandoverReceiver {
+    /// If `bytes` are another instance's statistics, adds them to this instance's and returns true.
+    pub(crate) fn accept_statistics(&self, instance: &Instance, bytes: &[u8]) -> bool {
+        let Some(json) = bytes.strip_prefix(STATISTICS_PREFIX) else { return false };
+        let Ok((number, statistics)) = serde_json::from_slice::<(u64, MovedStatistics)>(json) else {
+            tracing::warn!("the previous instance's statistics could not be read");
+            return true;
+        };
+        if let Err(error) = instance.merge_statistics(statistics) {
+            tracing::warn!(error = error.message(), "some of the previous instance's statistics are lost");
+        }
+        if let Some(manifest) = self.expected_manifest.lock().as_mut().filter(|now| now.number == number) {
+            manifest.has_statistics = false;
+        }
+        self.state_changed.notify_all();
+        true
+    }
+
     /// Sets which handover of sessions this instance expects. A session that arrives late from the previous handover is
     /// rejected if it holds advisory locks or has run LISTEN.
     pub(crate) fn set_expected_manifest(&self, instance: &Instance, manifest: Option<HandoverManifest>) {
@@ -148,7 +185,9 @@ impl HandoverReceiver {
         timeout: Duration,
     ) -> Option<HandoverReport> {
         let mut expected = self.expected_manifest.lock();
-        while expected.as_ref().is_some_and(|now| now.number == manifest.number && now.sessions > 0)
+        while expected
+            .as_ref()
+            .is_some_and(|now| now.number == manifest.number && (now.sessions > 0 || now.has_statistics))
             && !self.state_changed.wait_for(&mut expected, timeout).timed_out()
         {}
         let HandoverManifest { sessions, mut report, .. } =

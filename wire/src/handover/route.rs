@@ -1,6 +1,7 @@
 //! Tracks the machines that a connection's traffic passes through. When one of them is about to stop, the connection is
 //! drained: it is closed between two transactions.
 
+use super::returning::WayBack;
 use super::{Handover, HandoverHandle};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +11,8 @@ pub(super) struct ForwardingRoute {
     /// session moves to another instance.
     pub(super) routers: BTreeSet<u16>,
     pub(super) must_drain: AtomicBool,
+    /// Set if the client connected to an address that is meant for readers.
+    pub(super) way_back: Option<WayBack>,
 }
 
 impl Handover {

@@ -1,7 +1,7 @@
 //! Tests `redoubt status`, `reload` and `stop` in the directories of individual members.
 
 use super::loopback::{LoopbackCluster, assert_fails_with};
-use crate::{loopback_address, wait};
+use crate::{Client, INSTANCE_AND_ROLE_QUERY, loopback_address, wait};
 
 #[test]
 fn each_member_stops_individually_and_the_others_report_it_missing() {
@@ -40,4 +40,42 @@ fn each_member_stops_individually_and_the_others_report_it_missing() {
     let (Ok(said) | Err(said)) = site.run("reload -D i2");
     assert!(!said.contains("still starting") && !said.contains("no server is running"), "{said}");
     ["i2", "i1", "n1"].iter().for_each(|name| stop(&mut site, name));
+}
+
+#[test]
+fn machines_are_named_and_keep_their_tiers_sessions_and_statistics() {
+    let mut site = LoopbackCluster::new();
+    site.start("etcd");
+    let token = site
+        .run(&format!("cluster init --copies 1 --metadata etcd://{}", loopback_address(site.etcd_port())));
+    site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
+    site.extra_arguments = "-credoubt.writer_lease_ms=8s -credoubt.switchover_wait_ms=60s".into();
+    site.start("n1 i1");
+    site.run_sql("CREATE TABLE t AS SELECT 1");
+    site.extra_arguments += " -credoubt.promotion_tier=15";
+    site.start("i2");
+    site.extra_arguments += " -credoubt.promotion_tier=2 --advertise 127.0.0.3";
+    site.start("i3");
+    let status = |site: &LoopbackCluster| site.run("status -D i2").unwrap_or_else(|said| said);
+    wait("all follow", || status(&site).matches(" reader ").count() == 2);
+    let said = status(&site);
+    for (name, end) in [
+        ("instance-1 ", "1 127.0.0.1 a"),
+        ("instance-2 ", "15 127.0.0.1 a"),
+        ("instance-3 ", "2 127.0.0.3 -"),
+    ] {
+        let row = said.lines().find(|line| line.starts_with(name)).expect(name);
+        assert!(Vec::from_iter(row.split_whitespace()).join(" ").ends_with(end), "{said}");
+    }
+
+    let mut pool = [1, 1, 2, 2].map(|id| Client::connect(site.port(id) + 1));
+    site.run_sql("TABLE t");
+    assert_eq!(site.run("ctl failover -D n1").as_deref(), Ok("instance-3 is the writer"));
+    assert_eq!(site.run_sql("SELECT seq_scan FROM pg_stat_user_tables"), "1");
+    for client in &mut pool {
+        wait("it is on a reader", || client.run("SELECT pg_is_in_recovery()") == "t");
+    }
+    wait("all follow", || status(&site).matches(" reader ").count() == 2);
+    site.kill("i3");
+    assert_eq!(site.run_sql(INSTANCE_AND_ROLE_QUERY), "instance-1|f");
 }

@@ -38,6 +38,11 @@ impl Instance {
             .store((random % u64::from(super::SESSION_PROCESS_ID_LIMIT)) as u32, Ordering::Relaxed);
     }
 
+    /// Whether a session has this process ID.
+    pub fn has_session(&self, process_id: i32) -> bool {
+        self.sessions.lock().contains_key(&process_id)
+    }
+
     /// Returns the process IDs of the sessions that have been told to terminate.
     pub fn terminating_session_pids(&self) -> Vec<i32> {
         let sessions = self.sessions.lock();

@@ -1,6 +1,6 @@
 //! The identity and client address of a session that moves to another instance.
 
-use crate::session::SessionStart;
+use crate::session::{ConnectionSlot, SessionStart};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_statement::session_info::{EncryptionInfo, SessionAndCurrentUser, SessionInfo};
@@ -81,7 +81,7 @@ impl MovedLogin {
 
     /// Returns the request with which the session logs in to the instance that it moves to. The `role` setting
     /// that is now stored for the user or database is not applied.
-    pub(super) fn to_session_start(&self) -> SessionStart {
+    pub(super) fn to_session_start(&self, slot: ConnectionSlot) -> SessionStart {
         SessionStart {
             parameters: self.parameters.clone(),
             client_address: self.client_address,
@@ -89,6 +89,7 @@ impl MovedLogin {
             system_user: self.system_user.clone(),
             encryption: self.encryption.as_ref().map(|encryption| encryption.0.clone()),
             ignores_role_setting: true,
+            slot,
             ..SessionStart::default()
         }
     }

@@ -383,6 +383,7 @@ parameters! {
     MinCapacity "redoubt.min_capacity" ParameterKind::Real(0.001, 1024.0, Unit::None), "0.5", Postmaster, [], "Redoubt", "Initial and minimum capacity of an instance, in units of 2 GB.";
     MovableTls "redoubt.movable_tls" ParameterKind::Bool, "on", Sighup, [], "Connections and Authentication / SSL", "Whether new sessions with TLS can move in a switchover; if off, rustls alone serves them.";
     PauseAfter "redoubt.pause_after_s" ParameterKind::Int(0, 86_400, Unit::S), "0", Postmaster, [], "Redoubt", "Time without connections after which the instances stop until the next connection; 0 is never.";
+    PromotionTier "redoubt.promotion_tier" ParameterKind::Int(0, 15, Unit::None), "1", Sighup, [], "Redoubt", "This instance's priority as the next writer; the reader with the lowest tier is promoted.";
     StoragePushdown "redoubt.storage_pushdown" ParameterKind::Enum(&["auto", "on", "off"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Whether storage nodes filter the pages of a sequential scan that are not cached.";
     SubscriptionSettings "redoubt.subscription_settings" ParameterKind::Text, "", Superuser, [SuperuserOnly], "Redoubt", "Settings of subscriptions' workers, as JSON: an object of names and values for each subscription.";
     TailSegments "redoubt.tail_segments" ParameterKind::Bool, "on", Postmaster, [], "Redoubt", "Whether a new volume on node processes keeps its page images on three of the six.";
