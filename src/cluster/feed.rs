@@ -13,7 +13,7 @@ use redoubt_page::Lsn;
 use redoubt_protocol::{EvictionCause, ReaderRegistry, RetentionHorizons};
 use redoubt_session::cluster::{Cluster as _, WaitCondition, WalSenderState, now_us};
 use redoubt_session::settings::{Parameter, Settings};
-use redoubt_txn::{TxnManager, Xid};
+use redoubt_txn::{ALL_DATABASES, HeldSnapshot, OpenSnapshots, TxnManager, Xid};
 use std::collections::BTreeMap;
 use std::io::{BufReader, Write};
 use std::net::Shutdown;
@@ -128,6 +128,10 @@ struct LogStreamer {
     txns: TxnManager,
     events: mpsc::Sender<LogStreamerEvent>,
     reader_registry: ReaderRegistry,
+    /// Each reader's snapshots that are older than what `reader_registry` retains for it in all databases. Those of an
+    /// evicted reader stay until its barrier record is logged.
+    older_snapshots: BTreeMap<u64, Vec<HeldSnapshot>>,
+    unlogged_barrier_count: usize,
     streams: BTreeMap<u64, ReaderStream>,
     /// The channel on which to request that [`write_barrier_records`] log a barrier record.
     barrier_requests: mpsc::Sender<()>,
@@ -178,6 +182,8 @@ pub(super) fn start(
         txns: txns.clone(),
         events: events.0,
         reader_registry,
+        older_snapshots: BTreeMap::new(),
+        unlogged_barrier_count: 0,
         streams: readers.iter().map(|reader| (*reader, ReaderStream::new(true))).collect(),
         last_frame_horizons,
         last_sent_at: Instant::now(),
@@ -269,17 +275,14 @@ impl LogStreamer {
                     read_point,
                     snapshot,
                     xmin,
+                    open_snapshots,
                     wants_pages,
                     wants_changes,
                 },
             ) => {
                 self.send_cache_lists(reader, wants_pages, wants_changes);
-                let horizons = RetentionHorizons {
-                    oldest_read_point: Lsn::new(read_point),
-                    snapshot_lsn: Lsn::new(snapshot),
-                    xmin,
-                };
-                self.reader_registry.on_report(reader, horizons, self.state.now_ms());
+                let oldest = || OpenSnapshots::since(Lsn::new(snapshot), Xid::new(xmin));
+                self.retain_for_reader(reader, Lsn::new(read_point), open_snapshots.unwrap_or_else(oldest));
                 let report = |sender: &mut WalSenderState| {
                     *sender = WalSenderState {
                         started_us: sender.started_us,
@@ -311,9 +314,25 @@ impl LogStreamer {
                     self.evict_reader(reader);
                 }
             }
-            LogStreamerEvent::BarrierLogged => self.reader_registry.on_barrier_logged(),
+            LogStreamerEvent::BarrierLogged => {
+                self.reader_registry.on_barrier_logged();
+                self.unlogged_barrier_count -= 1;
+            }
         }
         Ok(())
+    }
+
+    fn retain_for_reader(&mut self, reader: u64, oldest_read_point: Lsn, snapshots: OpenSnapshots) {
+        let OpenSnapshots { floor, older } = snapshots;
+        let horizons = RetentionHorizons {
+            oldest_read_point,
+            snapshot_lsn: Lsn::new(floor.lsn),
+            xmin: floor.xmin.get(),
+        };
+        self.reader_registry.on_report(reader, horizons, self.state.now_ms());
+        if self.reader_registry.contains(reader) {
+            self.older_snapshots.insert(reader, older);
+        }
     }
 
     /// Sends a reader the lists with which it warms its caches, if it has requested them.
@@ -353,9 +372,15 @@ impl LogStreamer {
     fn update_vacuum_horizons(&mut self) {
         while self.reader_registry.take_eviction_barrier_request() {
             let _stopping = self.barrier_requests.send(());
+            self.unlogged_barrier_count += 1;
+        }
+        if self.unlogged_barrier_count == 0 {
+            self.older_snapshots.retain(|reader, _| self.reader_registry.contains(*reader));
         }
         let horizons = self.reader_registry.vacuum_horizons();
-        self.txns.set_replica_horizon(horizons.snapshot_lsn, Xid::new(horizons.xmin));
+        let mut snapshots = OpenSnapshots::since(horizons.snapshot_lsn, Xid::new(horizons.xmin));
+        snapshots.older.extend(self.older_snapshots.values().flatten());
+        self.txns.set_replica_snapshots(snapshots);
     }
 
     fn on_connected(&mut self, reader: u64, socket: Arc<UnixStream>) {
@@ -429,8 +454,15 @@ impl LogStreamer {
             (self.txns.advance_settled_xid_watermark(), self.log.volume.vdl(), now_us());
         let records = self.log.read_encoded_records(self.last_frame_horizons.oldest_read_point, vdl)?;
         let outcomes = self.txns.take_unstreamed_outcomes(settled, vdl);
-        let horizon = self.txns.horizon().lsn().get();
-        let frame = WriterToReaderMessage::Frame { vdl: vdl.get(), outcomes, sent_us, horizon };
+        let retained = self.txns.open_snapshots();
+        let horizon = retained.oldest(ALL_DATABASES).lsn;
+        let frame = WriterToReaderMessage::Frame {
+            vdl: vdl.get(),
+            outcomes,
+            sent_us,
+            horizon,
+            retained: Some(retained),
+        };
         let frame = Arc::new(stream::encode(&frame, &records));
         for outlet in self.streams.values_mut() {
             let answer = outlet

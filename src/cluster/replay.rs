@@ -13,7 +13,7 @@ use redoubt_page::{Lsn, PgId};
 use redoubt_session::Instance;
 use redoubt_session::cluster::{ReplayHold, now_us};
 use redoubt_session::settings::Parameter;
-use redoubt_txn::{LockTag, ReplayLockGuard, TxnOutcomes};
+use redoubt_txn::{ALL_DATABASES, LockTag, ReplayLockGuard, TxnOutcomes};
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 
 /// How often a reader reports to the writer while it is waiting for a lock or replay is paused.
 const BLOCKED_REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// How many of its oldest snapshots a reader lists in a report. The others count for all databases.
+const MAX_REPORTED_SNAPSHOTS: usize = 256;
 
 /// Applies the writer's replication stream to a reader's engine.
 pub(super) struct StreamReplayer {
@@ -86,7 +88,7 @@ impl StreamReplayer {
                     self.apply_final_records(&records, Lsn::new(vdl))?;
                     state.cache_warmer.set_lineage_id(lineage);
                 }
-                WriterToReaderMessage::Frame { vdl, outcomes, sent_us, horizon } => {
+                WriterToReaderMessage::Frame { vdl, outcomes, sent_us, horizon, retained } => {
                     while state.wait_while_paused(BLOCKED_REPORT_INTERVAL) {
                         behind.get_or_insert_with(Instant::now);
                         // If the writer is gone, this reader may be needed as the next writer, so cancel the pause.
@@ -95,6 +97,7 @@ impl StreamReplayer {
                         }
                     }
                     self.engine.txns().set_min_remote_snapshot_lsn(Lsn::new(horizon));
+                    self.engine.txns().set_retained_snapshots(retained);
                     self.apply(&records, Lsn::new(vdl))?;
                     let locks = self.acquire_locks(
                         &outcomes.effects.locks,
@@ -206,15 +209,19 @@ impl StreamReplayer {
     fn report_to_writer(&self) -> bool {
         self.engine.pool().advance_read_floor();
         self.engine.txns().advance_settled_xid_watermark();
-        let (horizon, applied) = (self.engine.txns().horizon(), self.state.vdl().get());
+        let mut open_snapshots = self.engine.txns().open_snapshots();
+        open_snapshots.list_at_most(MAX_REPORTED_SNAPSHOTS);
+        let oldest = open_snapshots.oldest(ALL_DATABASES);
+        let applied = self.state.vdl().get();
         let receiver = self.state.receiver();
         self.state.send_to_writer(&ReaderToWriterMessage::Report {
             applied,
             received: receiver.map_or(applied, |receiver| receiver.received_lsn),
             receive_lag_us: receiver.map_or(0, |receiver| receiver.received_us.abs_diff(receiver.sent_us)),
             read_point: self.volume.read_floor.load(Ordering::Acquire).min(applied),
-            snapshot: horizon.lsn().get(),
-            xmin: horizon.xmin().get(),
+            snapshot: oldest.lsn,
+            xmin: oldest.xmin.get(),
+            open_snapshots: Some(open_snapshots),
             wants_pages: self.state.cache_warmer.take_page_list_request(),
             wants_changes: self.state.cache_warmer.take_changed_pages_request(),
         })

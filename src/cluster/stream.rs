@@ -1,7 +1,7 @@
 //! The replication stream between the writer and a reader. A message consists of two 32-bit lengths, a JSON header and
 //! encoded log records.
 
-use redoubt_txn::TxnOutcomes;
+use redoubt_txn::{OpenSnapshots, TxnOutcomes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
@@ -26,9 +26,11 @@ pub(super) enum WriterToReaderMessage {
         vdl: u64,
         outcomes: TxnOutcomes,
         sent_us: i64,
-        /// The vacuum horizon of this message's records: they remove no row version that is visible to a snapshot at or
-        /// after this LSN.
+        /// The horizon of the shared catalogs. No snapshot below this LSN is protected from this message's records.
         horizon: u64,
+        /// The snapshots whose row versions and storage the records do not remove. Release 0.6.0 does not send them, and
+        /// protects every snapshot from `horizon` on.
+        retained: Option<OpenSnapshots>,
     },
     /// The response to the reader's sync request with this sequence number. It confirms that the writer has sent the
     /// reader every commit acknowledged before that request.
@@ -58,8 +60,11 @@ pub(super) enum ReaderToWriterMessage {
         #[serde(default)]
         receive_lag_us: u64,
         read_point: u64,
+        /// The LSN and `xmin` of the reader's oldest snapshot in any database.
         snapshot: u64,
         xmin: u64,
+        /// The reader's snapshots. Release 0.6.0 does not send them, so its oldest counts for all databases.
+        open_snapshots: Option<OpenSnapshots>,
         /// Whether the reader requests the list of the writer's cached pages, [`WriterToReaderMessage::Pages`].
         wants_pages: bool,
         /// If set, the reader requests the list of pages changed after this LSN, [`WriterToReaderMessage::Changes`].

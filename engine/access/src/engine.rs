@@ -28,6 +28,8 @@ pub struct Engine {
     heaps: RwLock<HandleMap<Heap>>,
     btrees: RwLock<HandleMap<BTree>>,
     gists: RwLock<HandleMap<Gist>>,
+    /// The database of each relation that this instance has dropped and not yet freed.
+    databases_of_dropped: RwLock<FxHashMap<RelNode, u32>>,
 }
 
 type HandleMap<T> = FxHashMap<RelNode, Arc<T>>;
@@ -135,6 +137,7 @@ impl Engine {
             heaps: RwLock::default(),
             btrees: RwLock::default(),
             gists: RwLock::default(),
+            databases_of_dropped: RwLock::default(),
         })
     }
 
@@ -313,11 +316,12 @@ impl Engine {
     }
 
     /// Marks the storage of a table or index as dropped by transaction `dropper`. It is freed once that transaction has
-    /// committed and no snapshot from before the commit remains.
+    /// committed and no snapshot of `database` can find the relation any more.
     ///
     /// # Errors
     /// `58P01` if the storage does not exist, or an error from the volume.
-    pub fn drop_storage(&self, node: RelNode, dropper: Xid) -> PgResult<()> {
+    pub fn drop_storage(&self, node: RelNode, database: u32, dropper: Xid) -> PgResult<()> {
+        self.databases_of_dropped.write().insert(node, database);
         for key in self.space.relation_forks(node) {
             self.space.drop_relation(key, dropper.get())?;
         }
@@ -333,7 +337,37 @@ impl Engine {
         self.sweep_temporary_storage(usize::MAX)?;
         let freed = self.txns.free_dead_relations();
         self.close_freed_relations();
-        freed
+        Ok(freed? + self.free_unreadable_storage()?)
+    }
+
+    /// Frees the dropped relations that no snapshot can read, although some do not see the drop.
+    fn free_unreadable_storage(&self) -> PgResult<usize> {
+        let all_dropped = self.space.dropped_relations();
+        if all_dropped.is_empty() {
+            return Ok(0);
+        }
+        let snapshots = self.txns.open_snapshots();
+        let mut freed = 0;
+        for dropped in all_dropped {
+            // The directory does not say in which database an earlier writer dropped a relation.
+            let database = self
+                .databases_of_dropped
+                .read()
+                .get(&dropped.node)
+                .copied()
+                .unwrap_or(redoubt_txn::ALL_DATABASES);
+            let creator = Xid::new(dropped.creator);
+            if !self.txns.may_read_dropped_storage(
+                &snapshots,
+                database,
+                creator,
+                Xid::new(dropped.dropper),
+            )? {
+                freed += self.space.free_dropped_relation(dropped)?;
+            }
+        }
+        self.close_freed_relations();
+        Ok(freed)
     }
 
     /// Like [`Engine::free_dead_storage`], but cheaper, for use after a transaction that created or dropped a relation.
@@ -374,6 +408,7 @@ impl Engine {
             if let Some(heap) = self.heaps.write().remove(&node) {
                 heap.is_freed.store(true, std::sync::atomic::Ordering::Relaxed);
             }
+            self.databases_of_dropped.write().remove(&node);
             self.btrees.write().remove(&node);
             self.gists.write().remove(&node);
         }

@@ -56,7 +56,7 @@ use redoubt_buffer::{
     AccessHint, BlockNo, BufferPool, Fork, PinnedPage, RelKey, RelNode, Relation, Space, kinds,
 };
 use redoubt_error::PgResult;
-use redoubt_txn::{StatusPageMissing, Txn, TxnManager, Xid};
+use redoubt_txn::{Horizon, StatusPageMissing, Txn, TxnManager, Xid};
 
 use free_space::FreeSpaceMap;
 use visibility_map::VisibilityMap;
@@ -91,6 +91,9 @@ pub struct Heap {
     /// The number of dead row versions that updates have pruned completely since [`Heap::take_pruned_count`] was last
     /// called.
     pruned_version_count: AtomicU32,
+    /// The OID of the TOAST table under which changes to the overflow fork are counted, or 0 to count them under the
+    /// table's own.
+    toast_table: AtomicU32,
 }
 
 impl Heap {
@@ -106,8 +109,8 @@ impl Heap {
     fn open_fork(space: Arc<Space>, txns: TxnManager, key: RelKey, table: TableId) -> PgResult<Self> {
         let main_fork = space.existing_relation(key)?;
         let is_overflow = key.fork == Fork::Overflow;
-        let visibility_map =
-            if is_overflow { VisibilityMap::default() } else { VisibilityMap::open(&space, key.node)? };
+        let map_fork = if is_overflow { Fork::OverflowVisibility } else { Fork::Visibility };
+        let visibility_map = VisibilityMap::open(&space, RelKey { fork: map_fork, ..key })?;
         let (free_space, overflow_fork) = (FreeSpaceMap::default(), Mutex::new(None));
         let insert_targets = std::array::from_fn(|_| AtomicU32::new(NO_INSERT_TARGET));
         Ok(Self {
@@ -124,6 +127,7 @@ impl Heap {
             pushdown_block_count: 0.into(),
             chunk_read_ahead: Mutex::default(),
             pruned_version_count: 0.into(),
+            toast_table: 0.into(),
         })
     }
 
@@ -139,6 +143,11 @@ impl Heap {
     #[inline]
     fn xid_for_write(&self, txn: &Txn) -> PgResult<Xid> {
         if self.is_temporary() || self.is_overflow_fork { txn.xid_for_temporary_work() } else { txn.xid() }
+    }
+
+    /// Computes the horizon of the table's database.
+    pub(crate) fn horizon(&self) -> Horizon {
+        self.txns.database_horizon(self.table.database)
     }
 
     /// Returns the relation file number of the table.

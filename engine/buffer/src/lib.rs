@@ -46,6 +46,7 @@ pub use memory::MemVolume;
 pub use mtr::{LatchHandle, Mtr, last_appended_lsn};
 pub use pool::{AccessHint, BufferPool, BufferState, PoolStats};
 pub use read_ahead::{ColdReadCount, ReadAhead};
+pub use space::DroppedRelation;
 pub use space::{
     BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, ControlRegister, EVENT_LOG_NODE, EXTENT_PAGES,
     FIRST_DYNAMIC_REL_NODE, Fork, LOAD_HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,

@@ -28,6 +28,7 @@ mod temporary;
 pub use backtrack::{backtrack_start_lsn, record_backtrack};
 pub use control::{ControlRegister, ReservedIdKind, pages_in_use, timestamp_record_time_us};
 pub use relation::Relation;
+pub use sweep::DroppedRelation;
 pub use sweep::TransactionOutcome;
 pub use temporary::TemporaryUsage;
 
@@ -67,11 +68,32 @@ pub enum Fork {
     Visibility = 2,
     /// Out-of-line (TOASTed) values.
     Overflow = 3,
+    /// The free space map of the overflow fork.
+    OverflowFreeSpace = 4,
+    /// The visibility map of the overflow fork.
+    OverflowVisibility = 5,
 }
 
 impl Fork {
     /// All forks.
-    pub const ALL: [Self; 4] = [Self::Main, Self::FreeSpace, Self::Visibility, Self::Overflow];
+    pub const ALL: [Self; 6] = [
+        Self::Main,
+        Self::FreeSpace,
+        Self::Visibility,
+        Self::Overflow,
+        Self::OverflowFreeSpace,
+        Self::OverflowVisibility,
+    ];
+
+    /// Returns the fork of the TOAST table that PostgreSQL has in place of this one, if this fork is TOAST storage.
+    pub fn of_toast_table(self) -> Option<Self> {
+        match self {
+            Self::Main | Self::FreeSpace | Self::Visibility => None,
+            Self::Overflow => Some(Self::Main),
+            Self::OverflowFreeSpace => Some(Self::FreeSpace),
+            Self::OverflowVisibility => Some(Self::Visibility),
+        }
+    }
 }
 
 /// One fork of one relation.

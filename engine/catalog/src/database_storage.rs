@@ -17,6 +17,14 @@ use std::collections::HashSet;
 /// The number of blocks to prefetch per catalog. Most system relations of a new database are smaller than this.
 const CATALOG_PREFETCH_BLOCKS: u32 = 32;
 
+impl PageStore<'_> {
+    /// Returns a store with a new snapshot that may read other databases too. Other snapshots do not keep their rows and
+    /// storage from being removed.
+    pub fn across_databases(&self) -> Self {
+        self.at_snapshot(self.txn().manager().snapshot_of_all_databases(&self.snapshot()))
+    }
+}
+
 /// Creates the storage of a new database by copying all of the template's relations. No session may be connected to the
 /// template meanwhile. `store` may belong to a session of any database.
 ///
@@ -83,11 +91,13 @@ pub fn prefetch_catalogs(engine: &Engine, database: Oid) {
 /// # Errors
 /// Fails if a page cannot be read or written.
 pub fn drop_database_storage(store: &PageStore<'_>, database: Oid) -> PgResult<()> {
-    for (_, node) in user_relations(store.engine(), database, &store.snapshot())? {
-        store.drop_storage(node)?;
+    let engine = store.engine();
+    let dropper = store.txn().xid()?;
+    for (_, node) in user_relations(engine, database, &store.snapshot())? {
+        engine.drop_storage(node, database, dropper)?;
     }
     for relation in unshared_system_relations() {
-        store.drop_storage(system_rel_node(database, relation))?;
+        engine.drop_storage(system_rel_node(database, relation), database, dropper)?;
     }
     Ok(())
 }
@@ -98,6 +108,10 @@ pub fn drop_database_storage(store: &PageStore<'_>, database: Oid) -> PgResult<(
 /// # Errors
 /// Fails if a catalog page cannot be read.
 pub fn database_page_count(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
+    let store = store.across_databases();
+    if store.view().database_by_oid(database)?.is_none() {
+        return Ok(0);
+    }
     let engine = store.engine();
     let space = engine.space();
     let mut nodes: HashSet<RelNode> =
@@ -117,7 +131,8 @@ pub(crate) fn is_empty_database(store: &PageStore<'_>, database: Oid) -> PgResul
     Ok(user_relations(store.engine(), database, &store.snapshot())?.is_empty())
 }
 
-/// Returns the `pg_class` rows of any database, each with its relfilenode if it has storage.
+/// Returns the `pg_class` rows of any database, each with its relfilenode if it has storage. Unless no session can be
+/// connected to that database, `store` must come from [`PageStore::across_databases`].
 ///
 /// # Errors
 /// Fails if a catalog page cannot be read.

@@ -80,7 +80,7 @@ impl<'a> PageStore<'a> {
     }
 
     #[inline]
-    fn at_snapshot(&self, snapshot: Snapshot) -> Self {
+    pub(crate) fn at_snapshot(&self, snapshot: Snapshot) -> Self {
         PageStore { initial_snapshot: snapshot, snapshot_refresh: None, ..*self }
     }
 
@@ -400,6 +400,7 @@ impl WriteStore for PageStore<'_> {
         form_tuple(&catalog.desc, row, &mut tuple)?;
         let heap = self.heap(catalog)?;
         let tid = heap.insert(self.txn, &mut tuple, InsertOptions::default())?;
+        self.txn.backend().count_rows(heap.table_id(), |rows| rows.inserted += 1);
         page_index::insert_index_entries(self, catalog, &heap, row, tid)?;
         self.record_write_in_journal(catalog, row, true);
         if let Some(script) = &mut *self.session.extension_script().lock() {
@@ -428,6 +429,7 @@ impl WriteStore for PageStore<'_> {
         let tid = Tid::new(id.block, id.slot);
         let updated = heap.update(self.txn, tid, &mut tuple, options, LockWait::Block)?;
         check_modify_result(updated.result)?;
+        self.txn.backend().count_rows(heap.table_id(), |rows| rows.updated += 1);
         if !updated.is_hot {
             page_index::insert_index_entries(self, catalog, &heap, new, updated.tid)?;
         }
@@ -456,7 +458,9 @@ impl WriteStore for PageStore<'_> {
 
     fn delete(&self, catalog: &'static SystemCatalog, id: RowId, old: &[Datum]) -> PgResult<()> {
         let tid = Tid::new(id.block, id.slot);
-        check_modify_result(self.heap(catalog)?.delete(self.txn, tid, LockWait::Block)?)?;
+        let heap = self.heap(catalog)?;
+        check_modify_result(heap.delete(self.txn, tid, LockWait::Block)?)?;
+        self.txn.backend().count_rows(heap.table_id(), |rows| rows.deleted += 1);
         if catalog.oid == class::RELATION {
             let row: crate::rows::PgClass = crate::rows::CatalogRow::from_datums(old)?;
             if row.relpersistence.is_temporary() {
@@ -507,7 +511,7 @@ impl WriteStore for PageStore<'_> {
     }
 
     fn drop_storage(&self, node: RelNode) -> PgResult<()> {
-        self.engine.drop_storage(node, self.txn.xid()?)
+        self.engine.drop_storage(node, self.session.database(), self.txn.xid()?)
     }
 
     fn lock_against_drop(&self, object: ObjectAddress, mode: LockMode) -> PgResult<bool> {

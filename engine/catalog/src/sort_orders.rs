@@ -212,5 +212,6 @@ pub(crate) fn in_database<T>(
     work: impl FnOnce(&PageStore<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
     let session = store.catalog().new_session(database);
+    let store = store.across_databases();
     work(&PageStore::new(store.engine(), store.catalog(), &session, store.txn(), &store.snapshot()))
 }

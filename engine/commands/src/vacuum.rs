@@ -3,6 +3,7 @@
 //! As in PostgreSQL, each table is vacuumed in its own transaction, so that one long transaction does not hold back the
 //! removal of dead rows. Transaction IDs have 64 bits, so rows never need freezing and FREEZE has no effect.
 
+mod automatic;
 pub(crate) mod cluster;
 mod elements;
 mod extended;
@@ -10,9 +11,11 @@ mod full;
 pub mod import;
 mod indexes;
 mod sample;
+mod toast;
 mod tree;
 mod truncate;
 
+pub use automatic::{AutovacuumWork, autovacuum_table};
 pub use cluster::{cluster_all, cluster_table};
 
 pub(crate) use full::PHASE_SCANNING_HEAP;
@@ -37,6 +40,7 @@ use redoubt_version::{Behavior, is_built_in};
 use sample::analyze_table;
 use std::sync::Arc;
 use std::time::Instant;
+use toast::vacuum_toast;
 use truncate::truncate_tail;
 
 /// The options of a VACUUM or ANALYZE.
@@ -268,16 +272,16 @@ fn lock_target(
     Ok(Some(relation))
 }
 
-/// Vacuums a table in place and returns a summary, or `None` if it was skipped.
+/// Vacuums a table in place and returns a summary of it and of its TOAST table, or `None` if it was skipped.
 fn vacuum_table(
     tx: Transaction<'_>,
     target: &VacuumTarget,
     options: VacuumCommandOptions,
-) -> PgResult<Option<String>> {
+) -> PgResult<Option<Vec<String>>> {
     let mode = LockMode::ShareUpdateExclusive;
     let Some(relation) = lock_target(tx, target, mode, options, "vacuum")? else { return Ok(None) };
     if relation.kind == RelKind::PartitionedTable {
-        return Ok(Some(String::new()));
+        return Ok(Some(Vec::new()));
     }
     let began = Instant::now();
     let _shown = tx.session_info.backend.start_progress(Command::Vacuum, relation.oid, &[]);
@@ -305,17 +309,15 @@ fn vacuum_table(
             .unwrap_or_else(|| relation.boolean_option("vacuum_index_cleanup")),
         workers: WorkerCount(maintenance_workers(tx).0.min(options.parallel_workers.unwrap_or(usize::MAX))),
         max_dead_rows: maintenance_memory_bytes(tx) / size_of::<Tid>(),
-        process_toast: options.process_toast,
         buffer_limit_pages: options.buffer_limit_pages,
-        throttle_page_count_and_pause: cost_delay(&relation).filter(|_| options.is_autovacuum),
+        throttle_page_count_and_pause: cost_delay(|name| relation.option(name))
+            .filter(|_| options.is_autovacuum),
     };
     if !options.process_main {
-        return vacuum_toast(tx, &relation, &table.heap, how).map(|()| Some(String::new()));
+        return vacuum_toast(tx, &relation, &table.heap, options, how)
+            .map(|summary| Some(Vec::from_iter(summary)));
     }
-    let run =
-        || table.heap.vacuum(&tx.session_info.backend, &trees, VacuumOptions { process_toast: false, ..how });
-    let stats = redoubt_buffer::run_blocking(run)?;
-    vacuum_toast(tx, &relation, &table.heap, how)?;
+    let stats = redoubt_buffer::run_blocking(|| table.heap.vacuum(&tx.session_info.backend, &trees, how))?;
     for index in indexes.iter().filter(|index| index.method == redoubt_catalog::BRIN) {
         crate::ddl::index_builds::summarize::summarize_ranges(tx, index, None)?;
     }
@@ -326,43 +328,28 @@ fn vacuum_table(
     let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate"));
     let truncate = truncate.unwrap_or_else(|| tx.settings.bool(Parameter::VacuumTruncate));
     let cut = if truncate { truncate_tail(tx, &relation, &stats, &table.heap)? } else { 0 };
-    update_relation_sizes(tx, &relation, &table.heap, &stats, began)?;
-    let summary = format!(
-        "\"{}.{}.{}\": index scans: {}\n\
-         pages: {} removed, {} remain, {} scanned\n\
+    update_relation_sizes(tx, &relation, &table.heap, &stats, began, options)?;
+    let summary = summarize(tx, &format!("{}.{}", table.schema, table.name), &stats, cut);
+    if options.verbose {
+        report_info(tx, format!("finished vacuuming {summary}"));
+    }
+    let of_toast = vacuum_toast(tx, &relation, &table.heap, options, how)?;
+    Ok(Some(std::iter::once(summary).chain(of_toast).collect()))
+}
+
+fn summarize(tx: Transaction<'_>, name: &str, stats: &VacuumStats, truncated_pages: u32) -> String {
+    format!(
+        "\"{}.{name}\": index scans: {}\n\
+         pages: {truncated_pages} removed, {} remain, {} scanned\n\
          tuples: {} removed, {} remain, {} are dead but not yet removable",
         tx.session_info.database_name,
-        table.schema,
-        table.name,
         stats.index_passes,
-        cut,
-        table.heap.nblocks(),
+        stats.total_pages - truncated_pages,
         stats.pages_scanned,
         stats.rows_removed,
         stats.rows_remaining,
         stats.rows_recently_dead,
-    );
-    if options.verbose {
-        report_info(tx, format!("finished vacuuming {summary}"));
-    }
-    Ok(Some(summary))
-}
-
-/// Removes dead TOASTed values if requested, and records this as a vacuum of the TOAST table.
-fn vacuum_toast(
-    tx: Transaction<'_>,
-    table: &Relation,
-    heap: &redoubt_access::Heap,
-    how: VacuumOptions,
-) -> PgResult<()> {
-    let began = Instant::now();
-    redoubt_buffer::run_blocking(|| heap.vacuum_toast(&tx.session_info.backend, how))?;
-    if how.process_toast && table.class.reltoastrelid != 0 {
-        // TOAST chunks are not counted, because autovacuum decides by the table's rows.
-        let toast = (table.database, table.class.reltoastrelid);
-        tx.record_vacuum(toast, Some((0.0, began.elapsed())), 0);
-    }
-    Ok(())
+    )
 }
 
 /// Updates the sizes of the table and its indexes in `pg_class`.
@@ -372,6 +359,7 @@ fn update_relation_sizes(
     heap: &redoubt_access::Heap,
     stats: &VacuumStats,
     began: Instant,
+    options: VacuumCommandOptions,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     // Assume that skipped pages have the same row density as when they were last counted.
@@ -393,6 +381,10 @@ fn update_relation_sizes(
         Some((rows, began.elapsed())),
         stats.rows_recently_dead,
     );
+    // The planner samples a catalog whose size is unknown, which keeps up with DDL better than autovacuum could.
+    if options.is_autovacuum && relation.is_built_in() && relation.class.reltuples < 0.0 {
+        return Ok(());
+    }
     let visible = heap.all_visible_blocks()?;
     let pages = heap.nblocks();
     scope.store().set_relation_size(relation.oid, pages as i32, rows as f32, visible as i32)?;
@@ -406,44 +398,6 @@ fn update_relation_sizes(
 pub(crate) fn report_info(tx: Transaction<'_>, message: String) {
     let report = PgError::report(Severity::Info, code::SUCCESSFUL_COMPLETION, message);
     tx.notice(report);
-}
-
-/// Vacuums and/or analyzes one table for autovacuum. Returns the vacuum's summary, if one was run.
-pub fn autovacuum_table(
-    steps: &mut dyn TransactionSteps,
-    relation: &Relation,
-    vacuum: bool,
-    analyze: bool,
-) -> PgResult<Option<String>> {
-    let target = VacuumTarget { relid: relation.oid, name: None, attnums: Vec::new() };
-    let options = VacuumCommandOptions {
-        analyze,
-        verbose: false,
-        // Do not queue for the lock, because a waiting autovacuum would only delay the session that holds it.
-        skip_locked: true,
-        index_cleanup: None,
-        process_toast: true,
-        process_main: true,
-        only_database_stats: false,
-        buffer_limit_pages: None,
-        is_autovacuum: true,
-        parallel_workers: Some(0),
-        disable_page_skipping: false,
-        truncate: None,
-        full: false,
-    };
-    let mut summary = None;
-    if vacuum {
-        steps.tx().ensure_transaction()?;
-        summary = vacuum_table(steps.tx(), &target, options)?;
-        steps.commit()?;
-    }
-    if analyze {
-        steps.tx().ensure_transaction()?;
-        analyze_table(steps.tx(), &target, options)?;
-        steps.commit()?;
-    }
-    Ok(summary)
 }
 
 /// Resolves column names to attribute numbers.
@@ -537,10 +491,10 @@ fn parse_vacuum_options(statement: &Vacuum) -> PgResult<VacuumCommandOptions> {
 }
 
 /// Converts a table's autovacuum cost parameters to a batch size in pages and the delay after each batch.
-fn cost_delay(table: &Relation) -> Option<(u32, std::time::Duration)> {
+fn cost_delay<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Option<(u32, std::time::Duration)> {
     const DEFAULT_COST_LIMIT: f64 = 200.0;
     const VACUUM_COST_PER_PAGE: f64 = 2.0;
-    let number = |name| table.option(name)?.parse::<f64>().ok();
+    let number = |name| option(name)?.parse::<f64>().ok();
     let delay_ms =
         number("autovacuum_vacuum_cost_delay").filter(|delay_ms| *delay_ms > 0.0 && *delay_ms <= 100.0)?;
     let pages =

@@ -2,24 +2,31 @@
 //! table at a time. The launcher also persists the table counters that it uses. A round only examines tables whose
 //! counters have changed since the previous round, unless the thresholds have changed.
 
+mod thresholds;
+
 use crate::instance::Instance;
+use crate::login::{read_database_catalogs, read_shared_catalogs};
 use crate::session::{Session, SessionStart};
 use parking_lot::{Condvar, Mutex};
 use redoubt_access::SavedCounters;
-use redoubt_catalog::rows::PgClass;
-use redoubt_catalog::{Relation, index_oids};
+use redoubt_buffer::RelNode;
+use redoubt_catalog::rows::{PgClass, PgDatabase, PgDepend};
+use redoubt_catalog::{CatalogView, RelKind, RelPersistence, Relation, index_oids};
+use redoubt_commands::vacuum::AutovacuumWork;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::session_info::SharedState;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::statistics::counters::{TableActivity, TableKey};
+use redoubt_statement::statistics::counters::TableKey;
+use redoubt_version::is_built_in;
 use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use thresholds::{SCALE_FACTOR_SETTINGS, THRESHOLD_SETTINGS, due_work};
 
 /// The user that autovacuum runs as.
 pub(crate) const AUTOVACUUM_USER: &str = "postgres";
@@ -30,18 +37,6 @@ const STACK_BYTES: usize = 16 << 20;
 const ROUNDS_PER_FULL_SCAN: u64 = 60;
 /// The number of tables examined under one snapshot.
 const TABLES_PER_TRANSACTION: usize = 256;
-/// The threshold settings that [`needs_vacuum_or_analyze`] reads.
-const THRESHOLD_SETTINGS: [Parameter; 4] = [
-    Parameter::AutovacuumVacuumThreshold,
-    Parameter::AutovacuumVacuumMaxThreshold,
-    Parameter::AutovacuumVacuumInsertThreshold,
-    Parameter::AutovacuumAnalyzeThreshold,
-];
-const SCALE_FACTOR_SETTINGS: [Parameter; 3] = [
-    Parameter::AutovacuumVacuumScaleFactor,
-    Parameter::AutovacuumVacuumInsertScaleFactor,
-    Parameter::AutovacuumAnalyzeScaleFactor,
-];
 /// How long shutdown waits for the tables' modification counters to be written to storage.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -51,6 +46,8 @@ pub(crate) struct Autovacuum {
     is_stopping: Mutex<bool>,
     state_changed: Condvar,
     round_count: AtomicU64,
+    /// Whether [`find_uncounted_toast`] has run.
+    has_found_uncounted_toast: AtomicBool,
     /// The autovacuum threshold settings that the launcher's last round used. `None` makes the next round examine all
     /// tables.
     last_round_thresholds:
@@ -186,6 +183,14 @@ fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
     };
     let has_other_settings = autovacuum.last_round_thresholds.lock().replace(settings) != Some(settings);
     let sweeps = autovacuum.round_count.fetch_add(1, Ordering::Relaxed).is_multiple_of(ROUNDS_PER_FULL_SCAN);
+    if !autovacuum.has_found_uncounted_toast.load(Ordering::Relaxed) {
+        match find_uncounted_toast(instance) {
+            Ok(()) => autovacuum.has_found_uncounted_toast.store(true, Ordering::Relaxed),
+            Err(error) => {
+                tracing::warn!(error = error.message(), "autovacuum could not list the TOAST tables")
+            }
+        }
+    }
     let (touched, saved) = autovacuum.save_counters(shared);
     let tables = if sweeps || has_other_settings { shared.table_counters.tables() } else { touched };
     for tables in tables.chunk_by(|a, b| a.0 == b.0) {
@@ -197,11 +202,44 @@ fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
     saved
 }
 
+/// Counts as dead the rows of TOAST tables that are larger than their counters explain, so that they are vacuumed.
+/// Release 0.6.0 did not count these rows.
+fn find_uncounted_toast(instance: &Instance) -> PgResult<()> {
+    let SharedState { engine, table_counters, .. } = &*instance.shared;
+    let sizes = engine.unvacuumed_toast_sizes()?;
+    if sizes.is_empty() {
+        return Ok(());
+    }
+    for database in read_shared_catalogs(instance, |catalog| catalog.scan::<PgDatabase>())? {
+        let classes = read_database_catalogs(instance, database.oid, |catalog| catalog.scan::<PgClass>())?;
+        for class in classes.iter().filter(|class| class.reltoastrelid != 0 && !is_built_in(class.oid)) {
+            let toast = (database.oid, class.reltoastrelid);
+            if let Some(&(blocks, rows)) = sizes.get(&RelNode(class.relfilenode))
+                && table_counters.get(toast).total_changes.inserted < blocks
+            {
+                table_counters.assume_dead_rows(toast, rows);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Starts an autovacuum session for the tables of a database. Any database serves for the shared catalogs; a template
+/// comes last, since a session keeps it from being copied.
+fn start_session(instance: &Arc<Instance>, mut database: Oid) -> PgResult<Option<Session>> {
+    if database == 0 {
+        let all = read_shared_catalogs(instance, |catalog| catalog.scan::<PgDatabase>())?;
+        let chosen = all.iter().min_by_key(|row| (!row.datallowconn, row.datistemplate, row.oid));
+        database = chosen.map_or(0, |row| row.oid);
+    }
+    Session::start_worker_session(instance, AUTOVACUUM_USER, database)
+}
+
 fn check_database_tables(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<()> {
     let SharedState { engine, table_counters, .. } = &*instance.shared;
     // Snapshots must see the catalog changes of the commits that updated the counters.
     engine.pool().wait_durable(engine.txns().last_catalog_commit_lsn())?;
-    let Some(mut session) = Session::start_worker_session(instance, AUTOVACUUM_USER, tables[0].0)? else {
+    let Some(mut session) = start_session(instance, tables[0].0)? else {
         // The database and its tables have been dropped. Shared catalogs belong to no database, so their counters are
         // kept.
         tables.iter().filter(|key| key.0 != 0).for_each(|key| table_counters.remove(*key));
@@ -219,24 +257,49 @@ fn enqueue_due_tables(instance: &Arc<Instance>, session: &mut Session, tables: &
     session.tx().ensure_transaction()?;
     let scope = StatementScope::current(session.tx())?;
     for key in tables {
-        let class = scope.catalog().probe::<PgClass>(index_oids::CLASS_OID, &[Datum::Oid(key.1)])?.pop();
-        match class.filter(|class| !class.relpersistence.is_temporary()) {
+        let class = find_owner_class(scope.catalog(), key.1)?;
+        match class.filter(|class| class.relpersistence != RelPersistence::Temporary) {
             None => counters.remove(*key),
-            Some(class)
-                if needs_vacuum_or_analyze(instance, &class, &counters.get(*key)) == (false, false) => {}
-            Some(_) => enqueue(instance, *key),
+            Some(class) => {
+                let toast = find_class(scope.catalog(), class.reltoastrelid)?;
+                if due_work(instance, key.0, &class, toast.as_ref()) != AutovacuumWork::default() {
+                    enqueue(instance, (key.0, class.oid));
+                }
+            }
         }
     }
     drop(scope);
     session.commit().map(drop)
 }
 
-/// Looks up a table. Returns `None` for a temporary table, which only its own session can maintain.
-fn find_table(session: &mut Session, table: Oid) -> PgResult<Option<Arc<Relation>>> {
+fn find_class(catalog: CatalogView<'_>, oid: Oid) -> PgResult<Option<PgClass>> {
+    if oid == 0 {
+        return Ok(None);
+    }
+    Ok(catalog.probe(index_oids::CLASS_OID, &[Datum::Oid(oid)])?.pop())
+}
+
+/// Returns the `pg_class` row of a table, or of the owner of a TOAST table. One worker processes both, because they
+/// share a lock.
+fn find_owner_class(catalog: CatalogView<'_>, oid: Oid) -> PgResult<Option<PgClass>> {
+    let class = find_class(catalog, oid)?;
+    if class.as_ref().is_none_or(|class| class.relkind != RelKind::ToastTable || is_built_in(oid)) {
+        return Ok(class);
+    }
+    let key = [redoubt_catalog::ddl::class::RELATION, oid].map(Datum::Oid);
+    let dependencies = catalog.probe::<PgDepend>(index_oids::DEPEND_DEPENDER, &key)?;
+    find_class(catalog, dependencies.iter().find(|row| row.deptype == 'i').map_or(0, |row| row.refobjid))
+}
+
+/// Looks up a table and its TOAST table. Returns `None` for a temporary table, which only its own session can maintain.
+fn find_table(session: &mut Session, table: Oid) -> PgResult<Option<(Arc<Relation>, Option<PgClass>)>> {
     session.tx().ensure_transaction()?;
-    let relation = StatementScope::current(session.tx())?.catalog().relation_by_oid(table)?;
+    let scope = StatementScope::current(session.tx())?;
+    let relation = scope.catalog().relation_by_oid(table)?;
+    let toast = find_class(scope.catalog(), relation.as_ref().map_or(0, |table| table.class.reltoastrelid))?;
+    drop(scope);
     session.commit()?;
-    Ok(relation.filter(|relation| !relation.persistence.is_temporary()))
+    Ok(relation.filter(|table| table.persistence != RelPersistence::Temporary).map(|table| (table, toast)))
 }
 
 fn enqueue(instance: &Arc<Instance>, table: TableKey) {
@@ -275,29 +338,23 @@ fn run_worker(instance: &Arc<Instance>) {
 
 /// Vacuums and analyzes a table, if it still needs it.
 fn process_table(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
-    let Some(mut session) = Session::start_worker_session(instance, AUTOVACUUM_USER, table.0)? else {
+    let Some(mut session) = start_session(instance, table.0)? else {
         return Ok(());
     };
-    let Some(relation) = find_table(&mut session, table.1)? else { return Ok(()) };
-    let (vacuum, analyze) =
-        needs_vacuum_or_analyze(instance, &relation.class, &instance.shared.table_counters.get(table));
+    let Some((relation, toast)) = find_table(&mut session, table.1)? else { return Ok(()) };
+    let work = due_work(instance, table.0, &relation.class, toast.as_ref());
     session.reset_for_next_request();
     session.report_running(&format!(
         "autovacuum: {} {}",
-        if vacuum { "VACUUM" } else { "ANALYZE" },
+        if work.vacuum || work.vacuum_toast { "VACUUM" } else { "ANALYZE" },
         relation.name
     ));
     let began = Instant::now();
     let done = session.handle().run_in_session(|| {
-        redoubt_commands::vacuum::autovacuum_table(
-            &mut session.transaction_steps(),
-            &relation,
-            vacuum,
-            analyze,
-        )
+        redoubt_commands::vacuum::autovacuum_table(&mut session.transaction_steps(), &relation, work)
     });
-    let summary = match done {
-        Ok(summary) => summary,
+    let summaries = match done {
+        Ok(summaries) => summaries,
         Err(error) => {
             session.abort();
             redoubt_error::corruption::report_if_corruption(&error, Some(&*session.info.database_name));
@@ -306,7 +363,10 @@ fn process_table(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
         }
     };
     let parameter = Parameter::LogAutovacuumMinDuration;
-    let own = relation.option(parameter.definition().name).and_then(|text| text.parse::<f64>().ok());
+    let name = parameter.definition().name;
+    let of_toast =
+        toast.as_ref().filter(|_| !work.vacuum && !work.analyze).and_then(|toast| toast.option(name));
+    let own = of_toast.or(relation.option(name)).and_then(|text| text.parse::<f64>().ok());
     let least_ms = own.filter(|ms| *ms >= 0.0).unwrap_or_else(|| instance.settings().int(parameter) as f64);
     let elapsed = began.elapsed();
     if least_ms >= 0.0 && elapsed.as_millis() as f64 >= least_ms {
@@ -314,52 +374,16 @@ fn process_table(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
         let name = StatementScope::current(session.tx())?
             .catalog()
             .quote_in_schema(Some(relation.namespace), &relation.name)?;
-        let vacuumed = summary.map(|summary| format!("vacuum of table {summary}"));
-        let analyzed = analyze.then(|| format!("analyze of table \"{}.{name}\"", session.info.database_name));
-        for work in vacuumed.into_iter().chain(analyzed) {
-            let message = format!("automatic {work}\nelapsed: {:.2} s", elapsed.as_secs_f64());
+        let vacuumed = summaries.iter().map(|summary| format!("vacuum of table {summary}"));
+        let analyzed =
+            work.analyze.then(|| format!("analyze of table \"{}.{name}\"", session.info.database_name));
+        for done in vacuumed.chain(analyzed) {
+            let message = format!("automatic {done}\nelapsed: {:.2} s", elapsed.as_secs_f64());
             session.tx().notice(PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message));
         }
         session.commit()?;
     }
     Ok(())
-}
-
-/// Returns whether a table has changed enough to need VACUUM, and to need ANALYZE (PostgreSQL's
-/// `relation_needs_vacanalyze`).
-fn needs_vacuum_or_analyze(instance: &Instance, class: &PgClass, counted: &TableActivity) -> (bool, bool) {
-    if class.option("autovacuum_enabled").and_then(redoubt_functions::parse_bool) == Some(false) {
-        return (false, false);
-    }
-    let settings = instance.settings();
-    let rows = f64::from(class.reltuples.max(0.0));
-    // A table's storage parameters have the same names as the settings that they override.
-    let own = |parameter: Parameter| class.option(parameter.definition().name)?.parse::<f64>().ok();
-    let over = |count: u64, threshold: Parameter, scale: Parameter| {
-        let threshold = own(threshold).unwrap_or_else(|| settings.int(threshold) as f64);
-        let scale = own(scale).unwrap_or_else(|| settings.real(scale));
-        // Only `autovacuum_vacuum_insert_threshold` may be negative, which disables the insert check.
-        threshold >= 0.0 && count as f64 > threshold + scale * rows
-    };
-    let cap = Parameter::AutovacuumVacuumMaxThreshold;
-    let most_dead = own(cap).unwrap_or_else(|| settings.int(cap) as f64);
-    let vacuum = (cap.exists() && most_dead >= 0.0 && counted.dead_rows as f64 > most_dead)
-        || over(
-            counted.dead_rows,
-            Parameter::AutovacuumVacuumThreshold,
-            Parameter::AutovacuumVacuumScaleFactor,
-        )
-        || over(
-            counted.inserted_since_vacuum,
-            Parameter::AutovacuumVacuumInsertThreshold,
-            Parameter::AutovacuumVacuumInsertScaleFactor,
-        );
-    let analyze = over(
-        counted.changed_since_analyze,
-        Parameter::AutovacuumAnalyzeThreshold,
-        Parameter::AutovacuumAnalyzeScaleFactor,
-    );
-    (vacuum, analyze)
 }
 
 impl Session {

@@ -158,6 +158,7 @@ impl Session {
         let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)
             .inspect_err(|_| instance.shared.engine.txns().disconnect(&backend))?;
         session.log_context.restore_line_number(logged_lines);
+        backend.confine_to_database(session.info.database);
         redoubt_catalog::prefetch_catalogs(&instance.shared.engine, session.info.database);
         let finished =
             session.finish_login_settings(if keeps_user { LoginRoleSettings::default() } else { roles });

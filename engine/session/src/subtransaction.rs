@@ -46,6 +46,7 @@ impl Session {
 
 impl TransactionControl for Session {
     fn begin_subtransaction(&self) -> PgResult<()> {
+        self.tx().collect_row_counts(self.tx().subtransaction_depth());
         self.tx().txn().begin_sub()?;
         self.state.triggers.deferred_events.borrow_mut().begin_subtransaction();
         self.notify_actions.borrow_mut().push_savepoint();

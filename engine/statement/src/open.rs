@@ -126,7 +126,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// Fails if a page cannot be read.
     pub fn open_heap(&self, relation: &LockedRelation) -> PgResult<Arc<Heap>> {
-        self.open_heap_by_rel_node(relation.node, relation)
+        self.open_heap_by_rel_node(relation.node, relation).inspect(|heap| name_toast_table(heap, relation))
     }
 
     /// Creates a new, empty heap for a table, which keeps its old one until [`Ddl::switch_to_storage`].
@@ -140,6 +140,7 @@ impl StatementScope<'_> {
             Ddl::new(self.store(), &self.search_path).create_new_storage(table)?,
             &relation,
         )
+        .inspect(|heap| name_toast_table(heap, &relation))
     }
 
     /// Returns the number of blocks in a table. This takes no lock, so the result may describe storage that is being
@@ -205,6 +206,14 @@ impl StatementScope<'_> {
                 target_bytes: relation.option("toast_tuple_target").and_then(|text| text.parse().ok()),
             },
         })
+    }
+}
+
+/// Tells a heap under which TOAST table its out-of-line values are counted. Catalogs are also opened without their
+/// definitions, so their TOAST rows count as their own.
+fn name_toast_table(heap: &Heap, table: &Relation) {
+    if table.class.reltoastrelid != 0 && !table.is_built_in() {
+        heap.set_toast_table(table.class.reltoastrelid);
     }
 }
 

@@ -9,14 +9,18 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use redoubt_buffer::Lsn;
 use redoubt_error::PgResult;
+use rustc_hash::FxHashMap;
 
+use crate::TableId;
 use crate::active::{ActiveBitHandle, ActiveBitmapWords, BACKENDS_PER_WORD, HeldResourceKind};
 use crate::combo::ComboCommands;
 use crate::commit_timestamps::CommitOrigin;
 use crate::dependencies::CommitDependencies;
+use crate::horizon::{ALL_DATABASES, HeldSnapshot};
 use crate::interrupts::Interrupts;
 use crate::journal::ReplicaCommitEffects;
 use crate::locks::{HeldLocks, LastLockWait, LockTag, LockWaitLogState, LongLockWaitCallback};
+use crate::row_counts::RowCounts;
 use crate::rowlocks::BackendTidGroups;
 use crate::xid::Xid;
 
@@ -46,8 +50,10 @@ pub struct Backend {
     id: BackendId,
     pid: i32,
     interrupts: Arc<Interrupts>,
-    /// The LSN and `xmin` of each live snapshot, which hold back the removal of row versions.
-    pub(crate) snapshots: Mutex<Vec<(Lsn, Xid)>>,
+    /// The database that the backend is confined to; see [`Backend::confine_to_database`].
+    database: AtomicU32,
+    /// The live snapshots, which hold back the removal of row versions.
+    pub(crate) snapshots: Mutex<Vec<HeldSnapshot>>,
     pub(crate) active_bitmap_handle: ActiveBitHandle,
     pub(crate) dependencies: CommitDependencies,
     /// The `local_xid` of the transaction that last waited for a lock, or 0 if none has.
@@ -78,6 +84,7 @@ pub struct Backend {
     pub(crate) pending_changes: Mutex<Option<crate::changes::PendingChanges>>,
     replication_origin: Mutex<CommitOrigin>,
     pub(crate) wait_log: Mutex<LockWaitLogState>,
+    pub(crate) row_counts: Mutex<FxHashMap<TableId, RowCounts>>,
     /// The progress of the current long-running command.
     pub progress: crate::progress::Progress,
 }
@@ -88,6 +95,7 @@ impl Backend {
             id,
             pid,
             interrupts: Arc::default(),
+            database: AtomicU32::new(ALL_DATABASES),
             snapshots: Mutex::default(),
             active_bitmap_handle: ActiveBitHandle::default(),
             dependencies: CommitDependencies::default(),
@@ -109,6 +117,7 @@ impl Backend {
             pending_changes: Mutex::new(None),
             replication_origin: Mutex::default(),
             wait_log: Mutex::default(),
+            row_counts: Mutex::default(),
             progress: Default::default(),
         }
     }
@@ -121,6 +130,17 @@ impl Backend {
     /// Returns the process ID that is reported to clients.
     pub fn pid(&self) -> i32 {
         self.pid
+    }
+
+    /// Promises that the backend's later snapshots read only `database` and the shared catalogs. They then hold back no
+    /// other database's horizon.
+    pub fn confine_to_database(&self, database: u32) {
+        self.database.store(database, Ordering::Release);
+    }
+
+    #[inline]
+    pub(crate) fn database(&self) -> u32 {
+        self.database.load(Ordering::Acquire)
     }
 
     /// Returns the replication origin of the backend's transactions.
@@ -177,7 +197,7 @@ impl Backend {
 
     /// Locks the backend's list of snapshots in order to add one, and marks the backend as holding snapshots.
     #[inline]
-    pub(crate) fn lock_snapshots_for_add(&self) -> MutexGuard<'_, Vec<(Lsn, Xid)>> {
+    pub(crate) fn lock_snapshots_for_add(&self) -> MutexGuard<'_, Vec<HeldSnapshot>> {
         let kept = self.snapshots.lock();
         self.active_bitmap_handle.set(HeldResourceKind::Snapshots);
         kept
@@ -219,8 +239,9 @@ impl Backend {
         let Self {
             acknowledged_lsn,
             nontransactional_change_lsn: permanent_change_lsn,
-            // The session itself saves its process ID, its advisory locks and its settings.
+            // The session itself saves its process ID, its database, its advisory locks and its settings.
             pid: _,
+            database: _,
             held_locks: _,
             deadlock_timeout_ms: _,
             lock_timeout_ms: _,
@@ -248,6 +269,7 @@ impl Backend {
             commit_effects: _,
             logs_changes: _,
             pending_changes: _,
+            row_counts: _,
             progress: _,
         } = self;
         Lsn::new(acknowledged_lsn.load(Ordering::Relaxed).max(permanent_change_lsn.load(Ordering::Relaxed)))
@@ -272,7 +294,7 @@ impl Backend {
 
     /// Returns the oldest `xmin` of the backend's snapshots (`pg_stat_activity.backend_xmin`).
     pub fn xmin(&self) -> Option<Xid> {
-        self.snapshots.lock().iter().map(|&(_, xmin)| xmin).min()
+        self.snapshots.lock().iter().map(|held| held.xmin).min()
     }
 
     /// Sets `deadlock_timeout`.

@@ -11,6 +11,7 @@ use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::{Backend, BackendId};
+use crate::horizon::{HeldSnapshot, OpenSnapshots};
 use crate::manager::TxnManager;
 use crate::snapshot::{Snapshot, SnapshotData};
 use crate::xid::{CommandId, Xid};
@@ -26,12 +27,17 @@ impl TxnManager {
         self.inner.min_remote_snapshot_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
     }
 
-    /// Reconstructs another instance's snapshot from its `lsn` and `xmin`. Data read through it is valid only if
+    /// Records the snapshots for which the writer still retains row versions. No other can be borrowed.
+    pub fn set_retained_snapshots(&self, snapshots: Option<OpenSnapshots>) {
+        *self.inner.retained_snapshots.lock() = snapshots;
+    }
+
+    /// Reconstructs another instance's snapshot of `database`. Data read through it is valid only if
     /// [`Snapshot::check_borrowed_not_too_old`] succeeds afterwards.
     ///
     /// # Errors
     /// `72000` if this instance has not replayed that far, or no longer has the state for that point.
-    pub fn borrow_remote_snapshot(&self, lsn: Lsn, xmin: Xid) -> PgResult<Snapshot> {
+    pub fn borrow_remote_snapshot(&self, lsn: Lsn, xmin: Xid, database: u32) -> PgResult<Snapshot> {
         if self.inner.space.pool().vdl() < lsn {
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, "the reader is behind the snapshot"));
         }
@@ -40,10 +46,11 @@ impl TxnManager {
             return Err(snapshot_too_old_error());
         }
         let backend = Arc::new(Backend::new(BORROWED_SNAPSHOT_BACKEND, 0));
-        backend.snapshots.lock().push((lsn, xmin));
+        backend.snapshots.lock().push(HeldSnapshot::new(lsn, xmin, database));
         let shared = SnapshotData {
             txns: self.inner.clone(),
             backend,
+            database,
             lsn,
             durable_lsn: lsn,
             xmin,
@@ -64,7 +71,9 @@ impl Snapshot {
     /// `72000` if it is too old.
     pub fn check_borrowed_not_too_old(&self) -> PgResult<()> {
         let from = self.shared.txns.min_remote_snapshot_lsn.load(Ordering::SeqCst);
-        if self.lsn().get() < from { Err(snapshot_too_old_error()) } else { Ok(()) }
+        let retained = self.shared.txns.retained_snapshots.lock();
+        let is_retained = retained.as_ref().is_none_or(|open| open.contains(self.lsn(), self.database()));
+        if self.lsn().get() >= from && is_retained { Ok(()) } else { Err(snapshot_too_old_error()) }
     }
 }
 

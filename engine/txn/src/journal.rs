@@ -1,5 +1,5 @@
 //! The transaction information that the writer sends to read replicas along with the redo records. Also tracks the
-//! replicas' oldest snapshot, whose row versions the writer must retain.
+//! replicas' snapshots, whose row versions the writer must retain.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use redoubt_buffer::Lsn;
 use serde::{Deserialize, Serialize};
 
+use crate::horizon::OpenSnapshots;
 use crate::locks::LockTag;
 use crate::manager::TxnManager;
 use crate::table::XidState;
@@ -46,33 +47,32 @@ pub(crate) struct UnstreamedCommit {
     pub(crate) effects: ReplicaCommitEffects,
 }
 
-/// The state that the writer keeps for its read replicas: the commits not yet sent to them, and their oldest snapshot.
+/// The state that the writer keeps for its read replicas: the commits not yet sent to them, and their snapshots.
 /// It exists only if the writer can have replicas.
 pub(crate) struct ReplicaJournal {
     /// The commits not yet sent to the read replicas. They are in log order, since each is added while its record is
     /// appended to the log.
     pub(crate) commits: Mutex<VecDeque<UnstreamedCommit>>,
-    /// The LSN and `xmin` of the oldest snapshot on any read replica.
-    pub(crate) replica_horizon: Mutex<(Lsn, Xid)>,
+    pub(crate) replica_snapshots: Mutex<OpenSnapshots>,
 }
 
 impl TxnManager {
-    /// Starts recording commits for read replicas. No row version is removed until [`TxnManager::set_replica_horizon`]
+    /// Starts recording commits for read replicas. No row version is removed until [`TxnManager::set_replica_snapshots`]
     /// allows it.
     pub fn start_replica_journal(&self) {
-        let replica_horizon = Mutex::new((Lsn::ZERO, Xid::INVALID));
+        let replica_snapshots = Mutex::new(OpenSnapshots::since(Lsn::ZERO, Xid::INVALID));
         self.inner
             .replica_journal
-            .get_or_init(|| ReplicaJournal { commits: Mutex::default(), replica_horizon });
+            .get_or_init(|| ReplicaJournal { commits: Mutex::default(), replica_snapshots });
     }
 
     fn journal(&self) -> &ReplicaJournal {
         self.inner.replica_journal.get().expect("the journal was begun")
     }
 
-    /// Records that no read replica has or will have a snapshot older than `lsn` and `xmin`.
-    pub fn set_replica_horizon(&self, lsn: Lsn, xmin: Xid) {
-        *self.journal().replica_horizon.lock() = (lsn, xmin);
+    /// Records the snapshots that the read replicas have or will have.
+    pub fn set_replica_snapshots(&self, snapshots: OpenSnapshots) {
+        *self.journal().replica_snapshots.lock() = snapshots;
     }
 
     /// Advances and returns the transaction ID below which all transactions have ended. Each of them has aborted, or

@@ -16,7 +16,7 @@
 //! | commit in two phases | [`Txn::prepare`], [`TxnManager::finish_prepared`] |
 //! | replicate logically | [`Txn::log_change`]; [`TxnManager::acquire_slot`] → [`AcquiredSlot::reader`] |
 //! | get commit timestamps | [`TxnManager::configure_commit_timestamps`], [`TxnManager::commit_timestamp`] |
-//! | remove dead rows | [`TxnManager::horizon`] → [`Horizon::is_visible_to_all`] |
+//! | remove dead rows | [`TxnManager::database_horizon`] → [`Horizon::is_visible_to_all`] |
 //! | respond to the client | once VDL has reached the LSN that `commit` returned; for rows and errors within a transaction, [`Backend::dependency_lsn`] |
 //! | cancel | [`Backend::interrupts`] → [`Interrupts::raise`]; [`Backend::check_for_interrupts`] in every loop |
 //!
@@ -31,6 +31,7 @@ mod commit_record;
 mod commit_timestamps;
 mod dependencies;
 mod exported;
+mod horizon;
 mod interrupts;
 mod journal;
 mod locks;
@@ -38,6 +39,7 @@ mod manager;
 mod prepared;
 pub mod progress;
 mod replay;
+mod row_counts;
 mod rowlocks;
 mod serializable;
 mod snapshot;
@@ -59,6 +61,7 @@ pub use commit_record::{
     commit_time_us, last_commit_time_us, log_current_timestamp_record, log_timestamp_record_unless_recent,
 };
 pub use commit_timestamps::{CommitOrigin, CommitTimestamp, CommitTimestampRange};
+pub use horizon::{ALL_DATABASES, HeldSnapshot, Horizon, OpenSnapshots};
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{ReplicaCommitEffects, TxnOutcomes};
 pub use locks::{
@@ -68,12 +71,13 @@ pub use locks::{
 pub use manager::TxnManager;
 pub use prepared::{PreparedInfo, RowVersion};
 pub use replay::ReplayLockGuard;
+pub use row_counts::RowCounts;
 pub use rowlocks::{RowKey, RowLockMode, RowLocks};
 pub use serializable::{
     IndexKeyPredicate, IndexKeySet, LockPromotionLimits, PredicateCheckTarget, PredicateLock,
     PredicateLockExtent, ReadTarget, SerializableOptions, SerializableReader, TableId,
 };
-pub use snapshot::{Horizon, MvccHeader, Snapshot, VisibilityCache, XidVisibility};
+pub use snapshot::{MvccHeader, Snapshot, VisibilityCache, XidVisibility};
 pub use speculation::SpeculativeInsertion;
 pub use status::StatusPageMissing;
 pub use table::XidState;

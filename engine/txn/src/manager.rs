@@ -1,4 +1,4 @@
-//! The transaction manager: transaction IDs, commits, snapshots and horizons.
+//! The transaction manager: transaction IDs, commits and snapshots.
 
 mod xid_assignment;
 
@@ -10,17 +10,17 @@ use parking_lot::Mutex;
 use redoubt_buffer::{Lsn, ReservedIdKind, Space, TransactionOutcome};
 use redoubt_error::{PgError, PgResult, code};
 
-use crate::active::HeldResourceKind;
 use crate::backend::{Backend, BackendRegistry};
 use crate::changes::{ChangeLog, PendingLogItem};
 use crate::commit_timestamps::TimestampTracker;
 use crate::exported::ExportedSnapshot;
+use crate::horizon::{ALL_DATABASES, HeldSnapshot, OpenSnapshots};
 use crate::journal::{ReplicaJournal, UnstreamedCommit};
 use crate::locks::LockManager;
 use crate::prepared::PreparedTransactions;
 use crate::rowlocks::RowLocks;
 use crate::serializable::{ConflictGraph, SerializableTxn};
-use crate::snapshot::{Horizon, Snapshot, SnapshotData};
+use crate::snapshot::{Snapshot, SnapshotData};
 use crate::standby_gate::SnapshotGate;
 use crate::status::{ExtraCommitData, StatusLog, StatusPageMissing};
 use crate::table::{CommitTable, XidState};
@@ -83,6 +83,8 @@ pub(crate) struct TxnManagerState {
     /// The lowest LSN at which this instance can still use another instance's snapshot; see
     /// [`TxnManager::set_min_remote_snapshot_lsn`].
     pub(crate) min_remote_snapshot_lsn: AtomicU64,
+    /// The snapshots for which the writer last said that it retains row versions.
+    pub(crate) retained_snapshots: Mutex<Option<OpenSnapshots>>,
 }
 
 impl TxnManager {
@@ -131,6 +133,7 @@ impl TxnManager {
             replica_journal: OnceLock::new(),
             timestamp_tracker: OnceLock::new(),
             min_remote_snapshot_lsn: AtomicU64::new(0),
+            retained_snapshots: Mutex::default(),
         };
         Ok(Self { inner: Arc::new(CacheAlignedStateRef(Arc::new(inner))) })
     }
@@ -224,7 +227,7 @@ impl TxnManager {
             .space
             .pool()
             .wait_durable(backend.durable_lsn_required_for_snapshot().max(catalogs.min(dependency)))?;
-        Ok(self.snapshot_including_commit(backend, command, dependency))
+        Ok(self.snapshot_including_commit(backend, backend.database(), command, dependency))
     }
 
     /// Returns the LSN of the last commit on this instance that changed the catalogs.
@@ -233,10 +236,22 @@ impl TxnManager {
     }
 
     pub(crate) fn snapshot_without_waiting(&self, backend: &Arc<Backend>, command: CommandId) -> Snapshot {
-        self.snapshot_including_commit(backend, command, Lsn::ZERO)
+        self.snapshot_including_commit(backend, backend.database(), command, Lsn::ZERO)
     }
 
-    fn snapshot_including_commit(&self, backend: &Arc<Backend>, command: CommandId, commit: Lsn) -> Snapshot {
+    /// Takes a snapshot that may read every database, and that sees at least what `base` sees. An ordinary snapshot
+    /// keeps row versions and storage only in its backend's database.
+    pub fn snapshot_of_all_databases(&self, base: &Snapshot) -> Snapshot {
+        self.snapshot_including_commit(&base.shared.backend, ALL_DATABASES, base.command(), base.lsn())
+    }
+
+    fn snapshot_including_commit(
+        &self,
+        backend: &Arc<Backend>,
+        database: u32,
+        command: CommandId,
+        commit: Lsn,
+    ) -> Snapshot {
         let inner = &self.inner;
         let shared = {
             // Register under the same lock that a horizon computation takes. The horizon then either includes this
@@ -250,12 +265,13 @@ impl TxnManager {
             let lsn = durable_lsn.max(commit);
             let xmax = self.next_xid();
             let directory = inner.commit_table.directory();
-            kept.push((lsn, xmin));
+            kept.push(HeldSnapshot::new(lsn, xmin, database));
             let (txns, temporary_commits) =
                 (inner.clone(), backend.temporary_commits.commits_above_lsn(durable_lsn));
             SnapshotData {
                 txns,
                 backend: backend.clone(),
+                database,
                 lsn,
                 durable_lsn,
                 xmin,
@@ -268,50 +284,6 @@ impl TxnManager {
             inner.try_advance_settled_watermark(shared.durable_lsn, shared.xmax);
         }
         Snapshot::new(shared, command)
-    }
-
-    /// Computes the horizon that determines which row versions no snapshot needs. It stays valid forever, although a
-    /// later horizon may allow removing more.
-    pub fn horizon(&self) -> Horizon {
-        let inner = &self.inner;
-        let settled_watermark = Xid::new(inner.settled_watermark.load(Ordering::Acquire));
-        let (oldest_replica_snapshot_lsn, xmin) = inner
-            .replica_journal
-            .get()
-            .map_or((Lsn::MAX, settled_watermark), |journal| *journal.replica_horizon.lock());
-        let (mut lsn, mut xmin) =
-            (inner.space.pool().vdl().min(oldest_replica_snapshot_lsn), xmin.min(settled_watermark));
-        let directory = inner.commit_table.directory();
-        // Prevent exports from being withdrawn meanwhile, since a snapshot could have been imported by a backend that
-        // was already scanned.
-        let _exported = inner.exported_snapshots.read();
-        inner.backends.for_each_possible_holder(HeldResourceKind::Snapshots, |backend| {
-            let kept = backend.snapshots.lock();
-            if kept.is_empty() {
-                backend.active_bitmap_handle.clear(HeldResourceKind::Snapshots);
-            }
-            for &(kept_lsn, kept_xmin) in kept.iter() {
-                lsn = lsn.min(kept_lsn);
-                xmin = xmin.min(kept_xmin);
-            }
-        });
-        Horizon { txns: inner.clone(), lsn, xmin, settled_watermark, oldest_replica_snapshot_lsn, directory }
-    }
-
-    /// Like [`TxnManager::horizon`], for a session's temporary tables, which no other session's snapshot reads.
-    pub fn temporary_table_horizon(&self, backend: &Backend) -> Horizon {
-        let common = self.horizon();
-        let durable = self.inner.space.pool().vdl();
-        let lsn = backend.snapshots.lock().iter().map(|(lsn, _)| *lsn).fold(durable, Lsn::min);
-        // The session may still import one of the exported snapshots.
-        let lsn = self
-            .inner
-            .exported_snapshots
-            .read()
-            .iter()
-            .map(|exported| exported.snapshot.lsn())
-            .fold(lsn, Lsn::min);
-        Horizon { lsn, ..common }
     }
 
     /// Returns the current state of a transaction.

@@ -13,6 +13,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
 use crate::commit_timestamps::CommitOrigin;
+use crate::horizon::HeldSnapshot;
 use crate::manager::{TxnManager, TxnManagerState};
 use crate::replay::WRITER_BACKEND;
 use crate::rowlocks::RowKey;
@@ -307,6 +308,7 @@ impl TxnManagerState {
     /// Creates the backend that owns a prepared transaction's IDs and heavyweight locks from now on.
     fn create_prepared_backend(&self, record: &PrepareRecord) -> Arc<Backend> {
         let backend = self.backends.add(0);
+        backend.confine_to_database(record.info.database);
         backend.top_xid.store(record.info.xid.get(), Ordering::Release);
         record.locks.iter().for_each(|&(tag, mode)| self.locks.grant(&backend, tag, mode));
         record
@@ -328,7 +330,11 @@ impl TxnManagerState {
             // Block horizon computations meanwhile, since one could check this backend too early and the session too
             // late.
             let _exported = self.exported_snapshots.write();
-            backend.lock_snapshots_for_add().push((since, record.xmin));
+            backend.lock_snapshots_for_add().push(HeldSnapshot::new(
+                since,
+                record.xmin,
+                record.info.database,
+            ));
         }
     }
 }

@@ -12,6 +12,7 @@ use redoubt_buffer::Lsn;
 
 use crate::backend::Backend;
 use crate::combo::RowCommandId;
+use crate::horizon::HeldSnapshot;
 use crate::manager::CacheAlignedStateRef;
 use crate::serializable::SerializableTxn;
 use crate::status::StatusPageMissing;
@@ -32,6 +33,8 @@ pub struct Snapshot {
 pub(crate) struct SnapshotData {
     pub(crate) txns: Arc<CacheAlignedStateRef>,
     pub(crate) backend: Arc<Backend>,
+    /// The database in which the snapshot keeps row versions.
+    pub(crate) database: u32,
     pub(crate) lsn: Lsn,
     /// The volume durable LSN (VDL) when the snapshot was taken. The snapshot's `lsn` is higher only if it includes
     /// commits that the connection depends on and that were not durable yet.
@@ -93,6 +96,11 @@ impl Snapshot {
         self.shared.lsn
     }
 
+    /// Returns the database whose relations the snapshot may read.
+    pub fn database(&self) -> u32 {
+        self.shared.database
+    }
+
     /// Returns the ID below which all transactions had aborted or committed durably when the snapshot was taken.
     pub fn xmin(&self) -> Xid {
         self.shared.txns.first_in_doubt_xid().unwrap_or(self.shared.xmin)
@@ -123,14 +131,15 @@ impl Snapshot {
         command: CommandId,
         temporary_commits: CommitLsns,
     ) -> Self {
-        let SnapshotData { lsn, durable_lsn, xmin, xmax, .. } = *self.shared;
-        backend.lock_snapshots_for_add().push((lsn, xmin));
+        let SnapshotData { database, lsn, durable_lsn, xmin, xmax, .. } = *self.shared;
+        backend.lock_snapshots_for_add().push(HeldSnapshot::new(lsn, xmin, database));
         let (txns, directory) = (self.shared.txns.clone(), self.shared.xid_chunk_directory.clone());
         let backend = backend.clone();
         Self::new(
             SnapshotData {
                 txns,
                 backend,
+                database,
                 lsn,
                 durable_lsn,
                 xmin,
@@ -322,7 +331,7 @@ fn special_xid_visibility(xid: Xid) -> XidVisibility {
 impl Drop for SnapshotData {
     fn drop(&mut self) {
         let mut kept = self.backend.snapshots.lock();
-        let own = (self.lsn, self.xmin);
+        let own = HeldSnapshot::new(self.lsn, self.xmin, self.database);
         let place =
             kept.iter().position(|&kept| kept == own).expect("a snapshot is registered until it goes");
         kept.swap_remove(place);
@@ -333,89 +342,5 @@ impl std::fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let SnapshotData { lsn, xmin, xmax, .. } = &*self.shared;
         write!(f, "Snapshot(lsn {lsn}, {xmin}:{xmax}, command {})", self.command)
-    }
-}
-
-/// The point up to which all current and future snapshots see the same commits. Row versions deleted before it may be
-/// removed.
-#[derive(Clone)]
-pub struct Horizon {
-    pub(crate) txns: Arc<CacheAlignedStateRef>,
-    pub(crate) lsn: Lsn,
-    pub(crate) xmin: Xid,
-    /// Every transaction with a lower ID has ended, although some snapshots may not see that yet.
-    pub(crate) settled_watermark: Xid,
-    /// The LSN of the oldest snapshot on any read replica.
-    pub(crate) oldest_replica_snapshot_lsn: Lsn,
-    pub(crate) directory: Arc<ChunkDirectory>,
-}
-
-impl Horizon {
-    /// Returns a lower bound on the LSN of every current and future snapshot.
-    pub fn lsn(&self) -> Lsn {
-        self.lsn
-    }
-
-    /// Returns the transaction ID below which all transactions have ended, as seen by every current and future
-    /// snapshot.
-    pub fn xmin(&self) -> Xid {
-        self.xmin
-    }
-
-    /// Whether an unlinked index page may be reused, because no search can still reach it. The page was unlinked at
-    /// `lsn`, and `next_xid` was the next transaction ID at that time.
-    pub fn may_recycle_index_page(&self, next_xid: Xid, lsn: Lsn) -> bool {
-        next_xid < self.xmin && lsn <= self.oldest_replica_snapshot_lsn
-    }
-
-    /// Whether every current and future snapshot sees `xid` as committed.
-    ///
-    /// # Errors
-    /// If a status page must be loaded first; see [`crate::TxnManager::load_status_page`].
-    #[inline]
-    pub fn is_visible_to_all(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
-        if !xid.is_normal() {
-            return Ok(xid.is_valid());
-        }
-        match self.directory.state(xid) {
-            Some(XidState::Committed(lsn)) => Ok(lsn <= self.lsn),
-            Some(XidState::Running(_) | XidState::Aborted) => Ok(false),
-            None if xid < self.xmin => self.txns.status_log.has_committed(&self.txns.space, xid),
-            None => Ok(false),
-        }
-    }
-
-    /// Whether `xid` has committed, at any LSN.
-    ///
-    /// # Errors
-    /// If a status page must be loaded first; see [`crate::TxnManager::load_status_page`].
-    #[inline]
-    pub fn has_committed(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
-        match self.directory.state(xid) {
-            Some(state) => Ok(matches!(state, XidState::Committed(_))),
-            None if xid.is_normal() && xid < self.settled_watermark => {
-                self.txns.status_log.has_committed(&self.txns.space, xid)
-            }
-            None => self.is_visible_to_all(xid),
-        }
-    }
-
-    /// Whether `xid` has aborted, so that no snapshot will ever see it.
-    ///
-    /// # Errors
-    /// If a status page must be loaded first; see [`crate::TxnManager::load_status_page`].
-    #[inline]
-    pub fn has_aborted(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
-        if !xid.is_normal() {
-            return Ok(!xid.is_valid());
-        }
-        match self.directory.state(xid) {
-            Some(XidState::Aborted) => Ok(true),
-            Some(_) => Ok(false),
-            None if xid < self.settled_watermark => {
-                Ok(!self.txns.status_log.has_committed(&self.txns.space, xid)?)
-            }
-            None => Ok(false),
-        }
     }
 }

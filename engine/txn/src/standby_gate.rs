@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
-use redoubt_buffer::{Lsn, ReservedIdKind, run_blocking};
+use redoubt_buffer::{ReservedIdKind, run_blocking};
 
 use crate::backend::Backend;
+use crate::horizon::HeldSnapshot;
 use crate::manager::{TxnManager, TxnManagerState};
 use crate::xid::Xid;
 
@@ -38,7 +39,7 @@ impl SnapshotGate {
     pub(crate) fn wait_until_snapshot_allowed<'a>(
         &self,
         backend: &'a Backend,
-    ) -> MutexGuard<'a, Vec<(Lsn, Xid)>> {
+    ) -> MutexGuard<'a, Vec<HeldSnapshot>> {
         loop {
             let kept = backend.lock_snapshots_for_add();
             let state = self.state.load(Ordering::SeqCst);

@@ -116,7 +116,7 @@ impl BTree {
         class: LeafItemClass,
         mut sample: Vec<Tid>,
     ) -> PgResult<bool> {
-        let horizon = self.txns.horizon();
+        let horizon = heap.horizon();
         heap.retain_dead_roots(&mut sample, &horizon);
         if sample.is_empty() {
             return Ok(false);
@@ -142,7 +142,7 @@ impl BTree {
             return Ok(false);
         }
         let enough = rows.len().min(MIN_DEAD_CANDIDATES / 2);
-        heap.retain_dead_roots(&mut rows, &self.txns.horizon());
+        heap.retain_dead_roots(&mut rows, &heap.horizon());
         // Read-only queries also get here, and must not block when the log is full.
         if rows.len() < enough
             || self.pool().is_throttled()

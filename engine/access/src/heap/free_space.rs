@@ -143,13 +143,18 @@ impl FreeSpaceMap {
 const MAP_BYTES_PER_PAGE: usize = 8000;
 
 impl Heap {
+    fn free_space_key(&self) -> RelKey {
+        let fork = if self.is_overflow_fork { Fork::OverflowFreeSpace } else { Fork::FreeSpace };
+        RelKey { node: self.rel_node(), fork }
+    }
+
     /// Loads the free-space map that an earlier writer instance saved, unless it is already loaded.
     pub(super) fn load_free_space(&self) -> PgResult<()> {
-        if self.free_space.is_loaded() || self.is_overflow_fork {
+        if self.free_space.is_loaded() {
             return Ok(());
         }
         let mut steps = Vec::new();
-        if let Some(fork) = self.space.relation(RelKey { node: self.rel_node(), fork: Fork::FreeSpace })? {
+        if let Some(fork) = self.space.relation(self.free_space_key())? {
             for block in 0..fork.nblocks() {
                 steps.extend_from_slice(self.space.pin(&fork, block)?.read().special());
             }
@@ -170,7 +175,7 @@ impl Heap {
         if steps.is_empty() {
             return Ok(());
         }
-        let key = RelKey { node: self.rel_node(), fork: Fork::FreeSpace };
+        let key = self.free_space_key();
         let fork = match self.space.relation(key)? {
             Some(fork) => fork,
             None => self.space.create_relation(key, 0)?,

@@ -296,7 +296,8 @@ impl Heap {
             Some(_) if options.append_only => None,
             Some((block, free)) => {
                 let neighbour = self.free_space.record_and_find(block, free, wanted);
-                neighbour.filter(|&other| other != block && other < self.nblocks()).inspect(|&other| {
+                let found = neighbour.or_else(|| self.free_space.find(wanted));
+                found.filter(|&other| other != block && other < self.nblocks()).inspect(|&other| {
                     // The next insertions, from any connection, will use the following blocks with free space, so
                     // prefetch them.
                     if self.space.must_fetch(&self.main_fork, other) {

@@ -12,20 +12,24 @@
 //! chunk     a row version without columns: u32 block and u16 slot of the next chunk (slot 0: none), then data
 //! ```
 
+use crate::Engine;
 use crate::compression;
 use crate::heap::FetchBuf;
 use crate::page_stats::visit_blocks;
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use redoubt_buffer::fields::{u16_at, u32_at};
-use redoubt_buffer::{AccessHint, Fork, RelKey};
+use redoubt_buffer::{AccessHint, Fork, RelKey, RelNode};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, Page, PageId, PatchTarget};
-use redoubt_txn::{Snapshot, Txn, VisibilityCache, Xid, XidState};
+use redoubt_txn::{Snapshot, TableId, Txn, VisibilityCache, Xid, XidState};
+use rustc_hash::FxHashMap;
 
 use crate::heap::free_space::BYTES_PER_CATEGORY;
 use crate::heap::page::{mark_prunable, tuple};
+use crate::heap::visibility_map::BlockToModify;
 use crate::heap::{Heap, InsertOptions, MAX_TUPLE_BYTES};
 use crate::tuple::{HEADER_BYTES, Tid, TupleRef, XMAX_OFFSET, encode_xmax_fields, mask, set_external_flag};
 use crate::value::{TAG_COMPRESSED, TAG_EXTERNAL, compressed};
@@ -36,6 +40,9 @@ const NEXT_CHUNK_TID_BYTES: usize = 6;
 /// free-space map rounds down to multiples of 32. With larger chunks, the map would report even an empty page as too
 /// full.
 const TOAST_CHUNK_BYTES: usize = MAX_TUPLE_BYTES - HEADER_BYTES - NEXT_CHUNK_TID_BYTES - BYTES_PER_CATEGORY;
+/// The statistics count a chunk as one row for each started quarter of a page. That is the size of PostgreSQL's chunks,
+/// so that autovacuum's thresholds stand for the same amounts of space.
+const COUNTED_ROWS_PER_CHUNK: usize = 4;
 
 /// A pointer to an out-of-line value: its stored length and its first chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +69,51 @@ impl StoredToastPointer {
     }
 }
 
+impl Engine {
+    /// Finds the tables whose TOAST storage has no visibility map yet, because it has never been vacuumed or only by
+    /// release 0.6.0 and earlier. Returns for each the number of blocks there, and of the rows that they can hold.
+    ///
+    /// # Errors
+    /// Fails if a page cannot be read.
+    pub fn unvacuumed_toast_sizes(&self) -> PgResult<FxHashMap<RelNode, (u64, u64)>> {
+        let space = self.space();
+        let mut sizes = FxHashMap::default();
+        for key in space.relation_keys().into_iter().filter(|key| key.fork == Fork::Overflow) {
+            let map = RelKey { fork: Fork::OverflowVisibility, ..key };
+            if !space.relation_forks(key.node).contains(&map)
+                && let Some(overflow) = space.relation(key)?
+            {
+                let blocks = u64::from(overflow.nblocks());
+                sizes.insert(key.node, (blocks, blocks * COUNTED_ROWS_PER_CHUNK as u64));
+            }
+        }
+        Ok(sizes)
+    }
+}
+
 impl Heap {
+    /// Sets the TOAST table under which changes to out-of-line values are counted.
+    pub fn set_toast_table(&self, oid: u32) {
+        if self.toast_table.load(Ordering::Relaxed) != oid {
+            self.toast_table.store(oid, Ordering::Relaxed);
+        }
+    }
+
+    fn toast_table_id(&self) -> TableId {
+        match self.toast_table.load(Ordering::Relaxed) {
+            0 => self.table,
+            relation => TableId { relation, ..self.table },
+        }
+    }
+
+    /// Returns the number of rows that the statistics count for a row version of this heap.
+    pub(super) fn counted_rows(&self, row: TupleRef<'_>) -> u64 {
+        if !self.is_overflow_fork {
+            return 1;
+        }
+        counted_toast_rows(row.bytes().len().saturating_sub(HEADER_BYTES + NEXT_CHUNK_TID_BYTES))
+    }
+
     /// Returns the compression method of the value in the zero-based `column` of a row version.
     ///
     /// # Errors
@@ -169,6 +220,8 @@ impl Heap {
         let xid = self.xid_for_write(txn)?;
         let overflow = self.overflow_fork()?.ok_or_else(missing_chunk_error)?;
         for reference in references {
+            txn.backend()
+                .count_rows(self.toast_table_id(), |rows| rows.deleted += counted_toast_rows(reference.len));
             let (mut at, mut more_pieces) = (reference.first_chunk, reference.len / TOAST_CHUNK_BYTES);
             while at.is_valid() {
                 at = overflow.delete_chunk(txn, xid, at, more_pieces)?;
@@ -182,14 +235,21 @@ impl Heap {
     fn delete_chunk(&self, txn: &Txn, xid: Xid, at: Tid, remaining_chunks: usize) -> PgResult<Tid> {
         self.pool().throttle()?;
         let pin = self.pin_toast_chunk(at.block, remaining_chunks)?;
-        let mut mtr = self.pool().begin_mtr(1, 128)?;
-        let page = mtr.latch(&pin);
+        let mut chunk_block = BlockToModify { pin, block: at.block, visibility_map_page: None };
+        let (mut mtr, page) = loop {
+            self.inspect_block_and_pin_vm_page(&mut chunk_block, |_| ())?;
+            let mut mtr = self.pool().begin_mtr(2, 192)?;
+            if let Ok(page) = chunk_block.latch(&mut mtr) {
+                break (mtr, page);
+            }
+        };
         let piece = tuple(mtr.page(page), at.slot).ok_or_else(missing_chunk_error)?;
         let next = next_chunk_tid(piece)?;
         let end = encode_xmax_fields(xid, txn.command_id_for_write().into(), Tid::INVALID, piece.infomask());
         let target = PatchTarget::Slot(at.slot - 1);
         mtr.change(page, &Op::PatchBytes { target, offset: XMAX_OFFSET, bytes: &end });
         mark_prunable(&mut mtr, page, xid);
+        chunk_block.clear_all_visible(&mut mtr, page);
         mtr.commit();
         Ok(next)
     }
@@ -200,6 +260,8 @@ impl Heap {
         if u32::try_from(value.len()).is_err() {
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "value is too long to be stored"));
         }
+        txn.backend()
+            .count_rows(self.toast_table_id(), |rows| rows.inserted += counted_toast_rows(value.len()));
         let mut next = Tid::INVALID;
         let mut row = Vec::with_capacity(MAX_TUPLE_BYTES);
         for piece in value.chunks(TOAST_CHUNK_BYTES).rev() {
@@ -314,6 +376,10 @@ pub(super) fn stored_column_values(row: &[u8]) -> PgResult<Vec<&[u8]>> {
 /// Whether a stored value is a TOAST pointer or is compressed.
 pub(super) fn is_toasted(value: &[u8]) -> bool {
     matches!(value, [TAG_EXTERNAL | TAG_COMPRESSED, ..])
+}
+
+fn counted_toast_rows(value_bytes: usize) -> u64 {
+    value_bytes.div_ceil(TOAST_CHUNK_BYTES.div_ceil(COUNTED_ROWS_PER_CHUNK)) as u64
 }
 
 fn next_chunk_tid(chunk: TupleRef<'_>) -> PgResult<Tid> {

@@ -44,14 +44,7 @@ impl<'a> HeapRewrite<'a> {
     /// Starts a rewrite into the new table `heap`. It is complete only after [`HeapRewrite::finish`].
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
         let buffer = InsertBuffer::new(heap, txn, options).with_preserved_headers();
-        Self {
-            heap,
-            txn,
-            options,
-            buffer,
-            horizon: heap.txns.horizon(),
-            unpaired_versions: FxHashMap::default(),
-        }
+        Self { heap, txn, options, buffer, horizon: heap.horizon(), unpaired_versions: FxHashMap::default() }
     }
 
     /// Stores `row` with the MVCC header of `version`, whose TID in the old storage is `from`. `row` is a copy of that

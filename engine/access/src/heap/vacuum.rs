@@ -47,8 +47,6 @@ pub struct VacuumOptions {
     pub index_cleanup: Option<bool>,
     /// The parallel workers, each of which vacuums one index at a time.
     pub workers: WorkerCount,
-    /// Whether to vacuum the overflow (TOAST) fork too.
-    pub process_toast: bool,
     /// The table size, in pages, above which vacuum avoids evicting other pages from the buffer pool. If `None`, the
     /// limit depends on the size of the pool.
     pub buffer_limit_pages: Option<u32>,
@@ -63,7 +61,6 @@ impl Default for VacuumOptions {
             max_dead_rows: 8 << 20,
             index_cleanup: None,
             workers: WorkerCount(0),
-            process_toast: true,
             buffer_limit_pages: None,
             throttle_page_count_and_pause: None,
         }
@@ -116,7 +113,7 @@ struct PageSummary {
 
 impl Heap {
     /// Vacuums the table. The caller must pass all of its indexes and hold a `ShareUpdateExclusive` lock on it, so that
-    /// only one vacuum runs at a time.
+    /// only one vacuum runs at a time. Its [`Heap::overflow_fork`] is vacuumed separately, under the same lock.
     ///
     /// # Errors
     /// An interrupt, or an error from the volume. Work done before the error is not undone.
@@ -126,7 +123,7 @@ impl Heap {
         indexes: &[Arc<dyn AccessMethod>],
         options: VacuumOptions,
     ) -> PgResult<VacuumStats> {
-        let horizon = self.txns.horizon();
+        let horizon = self.horizon();
         let stats = VacuumStats { total_pages: self.nblocks(), ..VacuumStats::default() };
         let is_large = options
             .buffer_limit_pages
@@ -166,23 +163,10 @@ impl Heap {
         vacuum.report_progress(ProgressParam::VACUUM_HEAP_BLKS_VACUUMED, stats.total_pages as usize);
         vacuum.report_progress(ProgressParam::VACUUM_PHASE, PHASE_FINAL_CLEANUP);
         self.free_space.update_group_maximums();
-        if !self.is_overflow_fork {
-            self.save_free_space()?;
-        }
-        self.vacuum_toast(backend, options)?;
+        self.save_free_space()?;
         vacuum.stats.empty_tail_pages =
             self.count_empty_tail_blocks_interruptibly(u32::MAX, || backend.check_for_interrupts())?;
         Ok(vacuum.stats)
-    }
-
-    /// The part of [`Heap::vacuum`] that removes dead TOAST values, if the options request it.
-    ///
-    /// # Errors
-    /// Same as [`Heap::vacuum`].
-    pub fn vacuum_toast(&self, backend: &Backend, options: VacuumOptions) -> PgResult<()> {
-        let overflow = self.overflow_fork()?.filter(|_| options.process_toast);
-        // TOAST chunks are rows that no index entry points to.
-        overflow.map_or(Ok(()), |overflow| overflow.vacuum(backend, &[], options).map(drop))
     }
 
     /// Returns the number of empty blocks at the end of the table, up to `max_blocks`.
@@ -246,7 +230,7 @@ impl Vacuum<'_> {
         let heap = self.heap;
         heap.pool().throttle()?;
         let pin = heap.pin_with_access(block, self.access_strategy)?;
-        let map = if heap.is_overflow_fork { None } else { Some(heap.pin_visibility_map(block)?) };
+        let map = heap.pin_visibility_map(block)?;
         let (mut mtr, page, plan, mut content) = loop {
             let mut mtr = heap.pool().begin_mtr(2, PRUNING_MTR_BYTES + 64)?;
             let page = mtr.latch(&pin);
@@ -264,11 +248,7 @@ impl Vacuum<'_> {
         if self.indexes.is_empty() {
             free_dead_slots(&mut mtr, page, &std::mem::take(&mut content.dead_slots));
         }
-        if let Some(map) = map
-            && content.all_visible
-            && content.dead_slots.is_empty()
-            && !is_all_visible(mtr.page(page))
-        {
+        if content.all_visible && content.dead_slots.is_empty() && !is_all_visible(mtr.page(page)) {
             heap.mark_all_visible(&mut mtr, page, &map, block);
         }
         heap.free_space.record(block, free_bytes_for_map(mtr.page(page)));
@@ -283,7 +263,7 @@ impl Vacuum<'_> {
     /// Returns the prune plan for a page, and a summary of the page after pruning.
     fn plan_pruning(&self, page: &Page) -> Result<(PrunePlan, PageSummary), StatusPageMissing> {
         let plan = PrunePlan::for_page(page, &self.horizon)?;
-        let content = summarize_page(page, &self.horizon, &plan)?;
+        let content = summarize_page(self.heap, page, &self.horizon, &plan)?;
         Ok((plan, content))
     }
 
@@ -358,7 +338,7 @@ impl Vacuum<'_> {
         let (mut mtr, page, content) = loop {
             let mut mtr = heap.pool().begin_mtr(2, PRUNING_MTR_BYTES)?;
             let page = mtr.latch(&pin);
-            match summarize_page(mtr.page(page), &self.horizon, &PrunePlan::default()) {
+            match summarize_page(heap, mtr.page(page), &self.horizon, &PrunePlan::default()) {
                 Ok(content) => break (mtr, page, content),
                 Err(missing) => {
                     drop(mtr);
@@ -378,10 +358,15 @@ impl Vacuum<'_> {
 }
 
 impl PageSummary {
-    fn count_tuple(&mut self, tuple: TupleRef<'_>, horizon: &Horizon) -> Result<(), StatusPageMissing> {
-        self.row_count += 1;
+    fn count_tuple(
+        &mut self,
+        tuple: TupleRef<'_>,
+        rows: u64,
+        horizon: &Horizon,
+    ) -> Result<(), StatusPageMissing> {
+        self.row_count += rows;
         let deleted = tuple.xmax().is_valid() && !horizon.has_aborted(tuple.xmax())?;
-        self.recently_dead_count += u64::from(deleted && horizon.has_committed(tuple.xmax())?);
+        self.recently_dead_count += rows * u64::from(deleted && horizon.has_committed(tuple.xmax())?);
         self.all_visible &= !deleted && horizon.is_visible_to_all(tuple.xmin())?;
         Ok(())
     }
@@ -389,6 +374,7 @@ impl PageSummary {
 
 /// Summarizes what a page will contain after `plan` is applied.
 fn summarize_page(
+    heap: &Heap,
     page: &Page,
     horizon: &Horizon,
     plan: &PrunePlan,
@@ -396,7 +382,9 @@ fn summarize_page(
     let mut content = PageSummary { all_visible: true, ..PageSummary::default() };
     for (slot, item) in items(page) {
         match item {
-            Item::Tuple(tuple) if !plan.removes_slot(slot) => content.count_tuple(tuple, horizon)?,
+            Item::Tuple(tuple) if !plan.removes_slot(slot) => {
+                content.count_tuple(tuple, heap.counted_rows(tuple), horizon)?
+            }
             Item::Dead => content.dead_slots.push(slot),
             _ => (),
         }

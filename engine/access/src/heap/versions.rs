@@ -72,7 +72,7 @@ impl<'a> RowVersionScan<'a> {
     /// Creates a scan over all blocks that the table currently has.
     pub fn new(heap: Arc<Heap>, txn: &'a Txn) -> Self {
         let end_block = heap.nblocks();
-        let horizon = heap.txns.horizon();
+        let horizon = heap.horizon();
         let page = Page::never_written(PageId::new(0));
         let read_ahead = ScanReadAhead::default();
         let (next_slot, versions, filter) = (u16::MAX, Vec::new(), VersionFilter::All);
@@ -179,7 +179,7 @@ impl<'a> RowVersionScan<'a> {
         if !is_root {
             return Ok(None);
         }
-        let found = self.heap.retry_with_status_pages(|| match &self.filter {
+        let mut found = self.heap.retry_with_status_pages(|| match &self.filter {
             VersionFilter::All => possibly_visible_versions(&self.page, root, self.txn, &self.horizon),
             VersionFilter::VisibleTo(snapshot) => versions_up_to_snapshot(&self.page, root, snapshot, None),
             VersionFilter::CreatedBefore(snapshot) => {
@@ -187,10 +187,27 @@ impl<'a> RowVersionScan<'a> {
             }
         })?;
         self.versions.resize_with(found.len(), Vec::new);
-        for (version, bytes) in found.iter().zip(&mut self.versions) {
+        let mut at = 0;
+        while let Some(version) = found.get(at) {
             let Item::Tuple(tuple) = item(&self.page, version.slot) else { unreachable!("it was one") };
-            tuple.bytes().clone_into(bytes);
-            self.heap.detoast_row(bytes)?;
+            tuple.bytes().clone_into(&mut self.versions[at]);
+            match self.heap.detoast_row(&mut self.versions[at]) {
+                Ok(()) => at += 1,
+                // A new writer's horizon starts lower than the last one's, which may have vacuumed the TOAST storage
+                // but not yet the rows. No snapshot sees such a version.
+                Err(error)
+                    if error.code() == redoubt_error::code::DATA_CORRUPTED
+                        && !version.is_live
+                        && matches!(
+                            self.heap.txns.xid_state_blocking(tuple.xmax())?,
+                            XidState::Committed(_)
+                        ) =>
+                {
+                    found.remove(at);
+                    self.versions.remove(at);
+                }
+                Err(error) => return Err(error),
+            }
         }
         self.version_slots = found;
         Ok(self.version_slots.last().map(|newest| newest.is_live))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
-use redoubt_buffer::{BlockNo, Fork, LatchHandle, Mtr, PinnedPage, RelKey, RelNode, Relation, Space, kinds};
+use redoubt_buffer::{BlockNo, LatchHandle, Mtr, PinnedPage, RelKey, Relation, Space, kinds};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget};
 
@@ -25,17 +25,17 @@ pub(super) const ALL_VISIBLE_FLAG: u8 = 1;
 pub struct VisibilityMapPin(Option<(u32, PinnedPage)>);
 
 /// The visibility map of one table. Its fork is created by the first vacuum that needs it.
-#[derive(Default)]
 pub(super) struct VisibilityMap {
+    key: RelKey,
     relation: RwLock<Option<Arc<Relation>>>,
     /// The number of times that a bit has been set.
     bit_set_operation_count: AtomicU64,
 }
 
 impl VisibilityMap {
-    pub(super) fn open(space: &Space, node: RelNode) -> PgResult<Self> {
-        let relation = space.relation(RelKey { node, fork: Fork::Visibility })?;
-        Ok(Self { relation: RwLock::new(relation), bit_set_operation_count: AtomicU64::new(0) })
+    pub(super) fn open(space: &Space, key: RelKey) -> PgResult<Self> {
+        let relation = space.relation(key)?;
+        Ok(Self { key, relation: RwLock::new(relation), bit_set_operation_count: AtomicU64::new(0) })
     }
 
     /// Pins the map page that holds the bit for `block`, if that page exists.
@@ -50,7 +50,7 @@ impl VisibilityMap {
     }
 
     /// Pins the map page that holds the bit for `block`, creating it if necessary.
-    fn pin_or_extend(&self, space: &Space, node: RelNode, block: BlockNo) -> PgResult<PinnedPage> {
+    fn pin_or_extend(&self, space: &Space, block: BlockNo) -> PgResult<PinnedPage> {
         if let Some(pin) = self.pin(space, block)? {
             return Ok(pin);
         }
@@ -59,7 +59,7 @@ impl VisibilityMap {
             match &*relation {
                 Some(relation) => relation.clone(),
                 None => {
-                    let key = RelKey { node, fork: Fork::Visibility };
+                    let key = self.key;
                     // A promoted replica may have opened the table while the previous writer was creating the fork.
                     let made = space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok)?;
                     relation.insert(made).clone()
@@ -196,14 +196,13 @@ impl Heap {
 
     /// Reopens the map on a read replica, since the writer may have created its fork.
     pub(crate) fn reopen_visibility_map(&self) -> PgResult<()> {
-        *self.visibility_map.relation.write() =
-            self.space.relation(RelKey { node: self.rel_node(), fork: Fork::Visibility })?;
+        *self.visibility_map.relation.write() = self.space.relation(self.visibility_map.key)?;
         Ok(())
     }
 
     /// Pins the map page for `block`, creating it if necessary, so that its bit can be changed.
     pub(super) fn pin_visibility_map(&self, block: BlockNo) -> PgResult<PinnedPage> {
-        self.visibility_map.pin_or_extend(&self.space, self.rel_node(), block)
+        self.visibility_map.pin_or_extend(&self.space, block)
     }
 
     /// Marks a latched block as all-visible, both on its page and in the map.

@@ -9,6 +9,7 @@ mod heap_bank;
 mod heap_insert;
 mod heap_modify;
 mod hnsw;
+mod horizons;
 mod index_reads;
 mod long_keys;
 mod overflow;

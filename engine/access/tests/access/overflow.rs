@@ -56,7 +56,10 @@ fn overflow_blocks(engine: &Engine) -> u32 {
 }
 
 fn vacuum(engine: &Engine, heap: &Heap) {
-    heap.vacuum(&engine.txns().connect(9), &[], VacuumOptions::default()).unwrap();
+    let overflow = heap.overflow_fork().unwrap();
+    for fork in std::iter::once(heap).chain(overflow.as_deref()) {
+        fork.vacuum(&engine.txns().connect(9), &[], VacuumOptions::default()).unwrap();
+    }
 }
 
 #[test]

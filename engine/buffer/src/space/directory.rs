@@ -18,7 +18,9 @@ use crate::pool::{AccessHint, BufferPool};
 use crate::space::control::patch_u64;
 use crate::space::extents::{ExtentAllocation, LOG_BYTES_PER_ALLOCATION, RECORDS_PER_ALLOCATION};
 use crate::space::relation::{NEVER_WRITTEN_FLAG, ROOT_SPECIAL_BYTES, Relation};
-use crate::space::{EXTENT_PAGES, Fork, RelKey, RelNode, Space, TransactionOutcome, corrupt_page_error};
+use crate::space::{
+    DroppedRelation, EXTENT_PAGES, Fork, RelKey, RelNode, Space, TransactionOutcome, corrupt_page_error,
+};
 
 /// The first page of the directory's chain. It is in the same extent as the control page.
 pub(super) const FIRST_DIRECTORY_PAGE: PageId = PageId::new(1);
@@ -217,6 +219,18 @@ impl Directory {
     /// yet.
     pub(super) fn uncommitted_forks(&self, xid: u64) -> Vec<RelKey> {
         self.pending_transactions.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
+    }
+
+    pub(super) fn is_pending(&self, xid: u64, key: RelKey) -> bool {
+        self.pending_transactions.contains(&(xid, key))
+    }
+
+    pub(super) fn dropped_relations(&self) -> Vec<DroppedRelation> {
+        let dropped = |&(xid, key): &(u64, RelKey)| {
+            let entry = self.find(key).filter(|entry| key.fork == Fork::Main && entry.dropping_xid == xid)?;
+            Some(DroppedRelation { node: key.node, creator: entry.creating_xid, dropper: xid })
+        };
+        self.pending_transactions.iter().filter_map(dropped).collect()
     }
 
     /// Applies a finished transaction's outcome to a relation fork that it created or dropped. Returns whether the fork

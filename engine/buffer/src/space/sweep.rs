@@ -16,7 +16,7 @@ use crate::space::control::{self, patch_u64};
 use crate::space::directory::Directory;
 use crate::space::extents::{Allocator, EXTENTS_PER_FREE_LIST_PAGE};
 use crate::space::relation::{DIRECT_SLOT_COUNT, NEVER_WRITTEN_FLAG, SINGLE_INDIRECT_SLOTS, extent_entry};
-use crate::space::{EXTENT_PAGES, Fork, RelKey, Space};
+use crate::space::{EXTENT_PAGES, Fork, RelKey, RelNode, Space};
 
 /// The outcome of a transaction, as it affects the relations that it created or dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,35 @@ pub enum TransactionOutcome {
     Aborted,
     /// The transaction committed and is visible to all snapshots: the relations that it dropped are freed.
     CommittedVisibleToAll,
+}
+
+/// A relation that a transaction has dropped, and that has not been freed. The drop may still be rolled back.
+#[derive(Clone, Copy, Debug)]
+pub struct DroppedRelation {
+    /// The relation's storage number.
+    pub node: RelNode,
+    /// The transaction that created it, or 0 if every snapshot sees the creation.
+    pub creator: u64,
+    /// The transaction that dropped it.
+    pub dropper: u64,
+}
+
+impl Space {
+    /// Returns the relations that are marked as dropped.
+    pub fn dropped_relations(&self) -> Vec<DroppedRelation> {
+        self.directory.read().dropped_relations()
+    }
+
+    /// Frees a relation whose drop has committed and that no snapshot can read. Returns the number of forks freed.
+    ///
+    /// # Errors
+    /// Returns any error from the volume.
+    pub fn free_dropped_relation(&self, dropped: DroppedRelation) -> PgResult<usize> {
+        let key = RelKey::main(dropped.node);
+        // Another thread may have freed it already.
+        let is_listed = self.directory.read().is_pending(dropped.dropper, key);
+        if is_listed { free_fork_and_dependents(self, key) } else { Ok(0) }
+    }
 }
 
 /// The number of extents that one MTR moves to the free list. Each costs two small operations.

@@ -341,11 +341,18 @@ impl Ddl<'_> {
         let relation = self.require_relation(oid)?;
         self.store.transfer_statistics(relation.node, node)?;
         self.store.drop_storage(relation.node)?;
-        self.change_relation(oid, |row| {
-            row.relfilenode = node.0;
+        let forget_size = |row: &mut PgClass| {
             row.relpages = 0;
             row.reltuples = -1.0;
             row.relallvisible = 0;
+        };
+        let toast = relation.class.reltoastrelid;
+        if toast != 0 && self.require_relation(toast)?.class.relpages > 0 {
+            self.change_relation(toast, forget_size)?;
+        }
+        self.change_relation(oid, |row| {
+            row.relfilenode = node.0;
+            forget_size(row);
         })
     }
 

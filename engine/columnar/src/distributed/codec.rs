@@ -50,6 +50,9 @@ type ColumnSlots = Vec<Option<(Slot, ArrowRepr)>>;
 #[derive(Serialize, Deserialize)]
 struct TaskHeader<'a> {
     snapshot: (u64, Xid),
+    /// The snapshot's database. Release 0.6.0 does not send it.
+    #[serde(default)]
+    database: u32,
     code: Cow<'a, ProgramPlanInfo>,
     frame: Vec<SerializedDatum>,
     settings: Settings,
@@ -137,6 +140,7 @@ impl PhysicalExtensionCodec for TaskCodec {
         });
         let head = TaskHeader {
             snapshot: (task.snapshot().lsn().get(), task.snapshot().xmin()),
+            database: task.snapshot().database(),
             code: Cow::Borrowed(&eval_context.program_metadata),
             frame: Vec::from_iter(eval_context.frame.iter().map(|value| match value {
                 // Only the session's own executor reads a transition table.
@@ -190,7 +194,7 @@ impl ReceivedTaskState {
     fn new(peers: &Arc<PeerConnections>, head: TaskHeader<'_>) -> Result<ReceivedTaskState> {
         let (lsn, xmin) = (Lsn::new(head.snapshot.0), head.snapshot.1);
         peers.readers.wait_for_lsn(lsn);
-        let snapshot = peers.engine.txns().borrow_remote_snapshot(lsn, xmin).map_err(to_datafusion)?;
+        let snapshot = peers.engine.txns().borrow_remote_snapshot(lsn, xmin, head.database).map_err(to_datafusion)?;
         let frame = head.frame.into_iter().map(|value| value.0).collect();
         let around = EvalContext::without_plan(
             head.code.into_owned(),

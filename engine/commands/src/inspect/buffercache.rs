@@ -4,8 +4,8 @@
 use super::{invalid_parameter_error, with_locked_relation};
 use redoubt_buffer::{BufferPool, BufferState, Fork, PageId, RelKey};
 use redoubt_catalog::RelKind;
-use redoubt_catalog::database_relations;
 use redoubt_catalog::rows::{PgClass, PgDatabase};
+use redoubt_catalog::{WriteStore, database_relations};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
@@ -98,8 +98,9 @@ pub fn evict_relation(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
         let (cached, mut own) = (cached_pages(tx), Vec::new());
         let is_toast = target.relation.kind == RelKind::ToastTable;
         let owner = if is_toast { &target.table } else { &target.relation };
-        for fork in
-            Fork::ALL.into_iter().filter(|fork| owner.has_storage() && (*fork == Fork::Overflow) == is_toast)
+        for fork in Fork::ALL
+            .into_iter()
+            .filter(|fork| owner.has_storage() && fork.of_toast_table().is_some() == is_toast)
         {
             own.extend(
                 relation_blocks_among_pages(tx, RelKey { node: owner.node, fork }, &cached)?
@@ -114,18 +115,20 @@ pub fn evict_relation(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
 fn buffer_tags(scope: &StatementScope<'_>, pages: &[PageId]) -> PgResult<Vec<BufferTag>> {
     let mut tags = vec![BufferTag::default(); pages.len()];
     let filenode = |class: &PgClass| if class.relfilenode == 0 { class.oid } else { class.relfilenode };
-    for database in scope.catalog().scan::<PgDatabase>()? {
-        let relations = database_relations(scope.store(), database.oid)?;
+    let store = scope.store().across_databases();
+    for database in store.view().scan::<PgDatabase>()? {
+        let relations = database_relations(&store, database.oid)?;
         let filenodes = FxHashMap::from_iter(relations.iter().map(|(class, _)| (class.oid, filenode(class))));
         for (class, node) in relations.iter().filter_map(|(class, node)| Some((class, (*node)?))) {
             scope.session_info().backend.check_for_interrupts()?;
             let tablespace = if class.reltablespace == 0 { DEFAULT_TABLESPACE } else { class.reltablespace };
             let database = if class.relisshared { 0 } else { database.oid };
             for key in Fork::ALL.map(|fork| RelKey { node, fork }) {
-                let (filenode, fork) = match filenodes.get(&class.reltoastrelid) {
-                    Some(toast) if key.fork == Fork::Overflow => (*toast, 0),
-                    _ => (filenode(class), key.fork as i16),
-                };
+                let (filenode, fork) =
+                    match filenodes.get(&class.reltoastrelid).zip(key.fork.of_toast_table()) {
+                        Some((toast, fork)) => (*toast, fork as i16),
+                        None => (filenode(class), key.fork as i16),
+                    };
                 for (at, block) in relation_blocks_among_pages(scope.tx, key, pages)? {
                     tags[at] = BufferTag { filenode, tablespace, database, fork, block };
                 }

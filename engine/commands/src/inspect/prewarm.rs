@@ -37,6 +37,8 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
         let (node, fork) = match name {
             "main" if relation.kind == RelKind::ToastTable => (target.table.node, Fork::Overflow),
             "main" => (relation.node, Fork::Main),
+            "fsm" if relation.kind == RelKind::ToastTable => (target.table.node, Fork::OverflowFreeSpace),
+            "vm" if relation.kind == RelKind::ToastTable => (target.table.node, Fork::OverflowVisibility),
             "fsm" => (relation.node, Fork::FreeSpace),
             "vm" => (relation.node, Fork::Visibility),
             "init" => return Err(missing()),
@@ -47,7 +49,7 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
         };
         match space.relation(RelKey { node, fork })? {
             None if name == "main" && relation.class.is_toast() => Ok(Datum::Int8(0)),
-            Some(stored) if fork == Fork::Overflow || relation.has_storage() => {
+            Some(stored) if fork.of_toast_table().is_some() || relation.has_storage() => {
                 let blocks = block_range(&args[3], &args[4], stored.nblocks())?;
                 visit_blocks(space, &stored, blocks.clone(), AccessHint::Normal, |_, _| Ok(()))?;
                 Ok(Datum::Int8(blocks.len() as i64))

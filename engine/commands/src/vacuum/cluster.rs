@@ -181,7 +181,9 @@ fn compact_toast_table(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
     if owner.is_built_in() {
         let heap = StatementScope::current(tx)?.open(owner.oid)?.heap;
         return redoubt_buffer::run_blocking(|| {
-            heap.vacuum_toast(&tx.session_info.backend, Default::default())
+            heap.overflow_fork()?.map_or(Ok(()), |toast| {
+                toast.vacuum(&tx.session_info.backend, &[], Default::default()).map(drop)
+            })
         });
     }
     check_not_in_use(tx, &owner, "CLUSTER")?;

@@ -122,6 +122,11 @@ impl TableCounters {
         self.shard(table).changed_tables.insert(table);
     }
 
+    /// Raises a table's count of dead rows to `rows`, for a table whose changes were not counted.
+    pub fn assume_dead_rows(&self, table: TableKey, rows: u64) {
+        self.update_activity(table, |counted| counted.dead_rows = counted.dead_rows.max(rows));
+    }
+
     /// Returns a table's counters.
     pub fn get(&self, table: TableKey) -> TableActivity {
         self.shard(table).tables.get(&table).map(|(counted, _)| *counted).unwrap_or_default()

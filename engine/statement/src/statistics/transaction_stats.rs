@@ -5,6 +5,7 @@ use crate::transaction::Transaction;
 use redoubt_buffer::UsageCounter;
 use redoubt_exec::ChangeCounts;
 use redoubt_functions::Oid;
+use redoubt_txn::RowCounts;
 use rustc_hash::FxHashMap;
 use std::time::Duration;
 
@@ -29,6 +30,10 @@ struct TableChanges {
     changes: ChangeCounts,
     /// The row changes made before the first TRUNCATE. They are counted if the TRUNCATE is rolled back.
     counts_before_truncate: Option<ChangeCounts>,
+    /// Whether the table is a shared catalog, whose counters belong to no database.
+    is_shared: bool,
+    /// Whether the rows are those of a catalog or of TOAST storage, which the instance's totals leave out.
+    is_internal: bool,
 }
 
 impl TableChanges {
@@ -64,6 +69,8 @@ impl TransactionStats {
                     outer.record_truncate();
                 }
                 outer.changes += inner.changes;
+                outer.is_shared |= inner.is_shared;
+                outer.is_internal |= inner.is_internal;
             }
         }
     }
@@ -79,8 +86,25 @@ impl Transaction<'_> {
             .changes += changes;
     }
 
+    /// Takes over the counts of changed catalog and TOAST rows, as changes of the subtransaction at `depth`.
+    pub fn collect_row_counts(self, depth: usize) {
+        for (table, rows) in self.session_info.backend.take_row_counts() {
+            let is_shared = table.database == 0;
+            // CREATE DATABASE changes a few rows in the new database.
+            if is_shared || table.database == self.session_info.database {
+                let mut ledger = self.state.transaction_stats.borrow_mut();
+                let entry = ledger.table_changes_at_level(depth, table.relation);
+                let RowCounts { inserted, updated, deleted } = rows;
+                entry.changes += ChangeCounts { inserted, updated, deleted, ..ChangeCounts::default() };
+                entry.is_shared |= is_shared;
+                entry.is_internal = true;
+            }
+        }
+    }
+
     /// Records that a table has been truncated.
     pub fn count_truncate(self, table: Oid) {
+        self.collect_row_counts(self.subtransaction_depth());
         self.state
             .transaction_stats
             .borrow_mut()
@@ -92,6 +116,7 @@ impl Transaction<'_> {
     pub fn publish_changes(self, depth: usize, is_committed: bool) {
         /// The map of change counts by table is reused by the next transaction. This is the capacity that it may keep.
         const MAX_RETAINED_MAP_CAPACITY: usize = 14;
+        self.collect_row_counts(depth);
         let mut ledger = self.state.transaction_stats.borrow_mut();
         ledger.merge_into_parent(depth + 1);
         if depth == 0 {
@@ -103,26 +128,26 @@ impl Transaction<'_> {
         };
         for (table, entry) in level.drain() {
             let changes = entry.counts_before_truncate.filter(|_| !is_committed).unwrap_or(entry.changes);
-            UsageCounter::RowsInserted.record(changes.inserted);
-            UsageCounter::RowsUpdated.record(changes.updated);
-            UsageCounter::RowsDeleted.record(changes.deleted);
-            self.session_info.shared.table_counters.update_activity(
-                (self.session_info.database, table),
-                |counted| {
-                    if is_committed && entry.counts_before_truncate.is_some() {
-                        (counted.live_rows, counted.dead_rows, counted.inserted_since_vacuum) = (0, 0, 0);
-                    }
-                    counted.total_changes += changes;
-                    counted.inserted_since_vacuum += changes.inserted;
-                    counted.dead_rows +=
-                        changes.updated + if is_committed { changes.deleted } else { changes.inserted };
-                    counted.dead_rows = counted.dead_rows.saturating_sub(changes.pruned_versions);
-                    if is_committed {
-                        counted.live_rows += changes.net_row_change();
-                        counted.changed_since_analyze += changes.inserted + changes.updated + changes.deleted;
-                    }
-                },
-            );
+            if !entry.is_internal {
+                UsageCounter::RowsInserted.record(changes.inserted);
+                UsageCounter::RowsUpdated.record(changes.updated);
+                UsageCounter::RowsDeleted.record(changes.deleted);
+            }
+            let database = if entry.is_shared { 0 } else { self.session_info.database };
+            self.session_info.shared.table_counters.update_activity((database, table), |counted| {
+                if is_committed && entry.counts_before_truncate.is_some() {
+                    (counted.live_rows, counted.dead_rows, counted.inserted_since_vacuum) = (0, 0, 0);
+                }
+                counted.total_changes += changes;
+                counted.inserted_since_vacuum += changes.inserted;
+                counted.dead_rows +=
+                    changes.updated + if is_committed { changes.deleted } else { changes.inserted };
+                counted.dead_rows = counted.dead_rows.saturating_sub(changes.pruned_versions);
+                if is_committed {
+                    counted.live_rows += changes.net_row_change();
+                    counted.changed_since_analyze += changes.inserted + changes.updated + changes.deleted;
+                }
+            });
         }
         level.shrink_to(MAX_RETAINED_MAP_CAPACITY);
     }

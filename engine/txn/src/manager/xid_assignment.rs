@@ -7,6 +7,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 use super::TxnManagerState;
 use crate::backend::BackendId;
+use crate::horizon::ALL_DATABASES;
 use crate::table::XIDS_PER_CHUNK;
 use crate::xid::Xid;
 
@@ -52,8 +53,10 @@ impl TxnManagerState {
         }
         self.status_log.ensure_page(&self.space, xid)?;
         let settled = Xid::new(self.settled_watermark.load(Ordering::Acquire));
-        let for_readers =
-            self.replica_journal.get().map_or(settled, |journal| journal.replica_horizon.lock().1);
+        let for_readers = self
+            .replica_journal
+            .get()
+            .map_or(settled, |journal| journal.replica_snapshots.lock().oldest(ALL_DATABASES).xmin);
         self.commit_table.ensure_chunk_for_xid(xid, settled.min(for_readers));
         let end = (xid.get() + 1)
             .next_multiple_of(XID_ASSIGNMENT_BATCH)

@@ -63,18 +63,18 @@ fn a_remote_snapshot_is_valid_until_the_minimum_snapshot_lsn_passes_it() {
     early.commit().unwrap();
     let (lsn, xmin) = begin(&txns).statement_snapshot().map(|own| (own.lsn(), own.xmin())).unwrap();
     let later = late.commit().unwrap();
-    let borrowed = txns.borrow_remote_snapshot(lsn, xmin).unwrap();
+    let borrowed = txns.borrow_remote_snapshot(lsn, xmin, 0).unwrap();
     assert_eq!(
         xids.map(|xid| xid_visibility(&txns, &borrowed, xid)),
         [XidVisibility::Committed, XidVisibility::Invisible]
     );
     assert!(txns.horizon().lsn() >= later, "it holds nothing back");
-    assert!(txns.borrow_remote_snapshot(Lsn::MAX, xmin).is_err());
+    assert!(txns.borrow_remote_snapshot(Lsn::MAX, xmin, 0).is_err());
     txns.set_min_remote_snapshot_lsn(lsn);
     assert!(borrowed.check_borrowed_not_too_old().is_ok());
     txns.set_min_remote_snapshot_lsn(later);
     assert!(
-        borrowed.check_borrowed_not_too_old().is_err() && txns.borrow_remote_snapshot(lsn, xmin).is_err()
+        borrowed.check_borrowed_not_too_old().is_err() && txns.borrow_remote_snapshot(lsn, xmin, 0).is_err()
     );
 }
 

@@ -231,6 +231,9 @@ pub(crate) fn truncate_storage(tx: Transaction<'_>, table: Oid) -> PgResult<()> 
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     ddl.replace_storage(table)?;
     tx.count_truncate(table);
+    if relation.class.reltoastrelid != 0 {
+        tx.count_truncate(relation.class.reltoastrelid);
+    }
     for index in &relation.indexes {
         tx.lock_relation(&scope, *index, LockMode::AccessExclusive)?;
         ddl.replace_storage(*index)?;
