@@ -147,6 +147,7 @@ fn distributed_queries_match_the_row_executor() {
     let plan =
         client.run("EXPLAIN (ANALYZE, COSTS off, TIMING off) SELECT count(*) FROM a WHERE id <= 30000");
     assert!(plan.contains("Seq Scan on a (actual rows=10000 loops=3)"), "{plan}");
+    assert!(plan.contains("Rows Removed by Filter: 3333"), "{plan}");
     client.assert_result("SELECT sum(1 / (id - 39000)) FROM a", "22012 division by zero");
     assert_eq!(client.reader_count("SELECT count(*) FROM s"), 0);
     client.run("SET redoubt.max_readers_per_query = 2");

@@ -24,6 +24,7 @@ mod heap_scan;
 mod integer_kernels;
 mod kernels;
 mod key_filter;
+mod measures;
 mod memory;
 mod numeric_kernels;
 mod ordered_input;

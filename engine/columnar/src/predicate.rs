@@ -11,6 +11,7 @@ use arrow::datatypes::{DataType, Schema};
 use datafusion_common::Result;
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_plan::metrics::Count;
 use redoubt_plan::Slot;
 use redoubt_plan::program::Program;
 use redoubt_txn::Backend;
@@ -28,6 +29,8 @@ pub(crate) struct Predicate {
     /// For each column of the batch, the value slot through which the predicate reads it, if any, and its Arrow
     /// representation.
     pub column_slots: Vec<Option<(Slot, ArrowRepr)>>,
+    /// The number of row pairs that the predicate has rejected.
+    pub removed_rows: Count,
 }
 
 impl fmt::Debug for Predicate {
@@ -70,6 +73,7 @@ impl PhysicalExpr for Predicate {
         self.backend.as_deref().map_or(Ok(()), check_task_interrupts).map_err(to_datafusion)?;
         let mut batch = load_batch(&self.eval_context, &self.column_slots, input);
         let passing = batch.run(&self.program, RowSelection::All).map_err(to_datafusion)?;
+        self.removed_rows.add(input.num_rows() - passing.len(input.num_rows()));
         Ok(ColumnarValue::Array(Arc::new(passing.to_mask(input.num_rows()))))
     }
 

@@ -16,7 +16,7 @@ use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType, ReplaceChildrenOptions};
-use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
+use datafusion_physical_plan::metrics::{BaselineMetrics, Count, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
@@ -95,6 +95,8 @@ pub(crate) struct ProgramExec {
     pub input_slots: Vec<Option<(Slot, ArrowRepr)>>,
     pub ops: Vec<BatchOp>,
     pub outputs: Vec<OutputColumn>,
+    /// The number of rows that the filter has removed.
+    pub removed_rows: Count,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -122,6 +124,7 @@ impl ProgramExec {
             input_slots,
             ops,
             outputs,
+            removed_rows: Count::new(),
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
         }
@@ -242,6 +245,7 @@ impl ExecutionPlan for ProgramExec {
             ops: self.ops.clone(),
             outputs: self.outputs.clone(),
             schema: self.schema(),
+            removed_rows: self.removed_rows.clone(),
         };
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         let (columns, work) = (self.input_slots.clone(), self.ops.clone());
@@ -290,6 +294,8 @@ pub(crate) struct BatchProcessor {
     pub ops: Vec<BatchOp>,
     pub outputs: Vec<OutputColumn>,
     pub schema: SchemaRef,
+    /// The number of rows that the filter has removed.
+    pub removed_rows: Count,
 }
 
 impl BatchProcessor {
@@ -300,7 +306,11 @@ impl BatchProcessor {
         let mut calls = Vec::new();
         for work in &self.ops {
             match work {
-                BatchOp::Filter(program) => rows = batch.run(program, rows)?,
+                BatchOp::Filter(program) => {
+                    let before = rows.len(batch.rows());
+                    rows = batch.run(program, rows)?;
+                    self.removed_rows.add(before - rows.len(batch.rows()));
+                }
                 BatchOp::Probe(slot, filter) if filter.is_worth_testing() => {
                     rows = rows.filter(&filter.may_match(&slot_as_int64(&batch, *slot, &rows)?))
                 }

@@ -8,6 +8,7 @@ use crate::distributed::{ChosenReaders, DistributionOptions};
 use crate::error::from_datafusion;
 use crate::evaluate::EvalContext;
 use crate::heap_scan::{ScanSource, SnapshotUserGuard, SnapshotUsers};
+use crate::measures::{measure, with_measures};
 use crate::memory::SubtreeMemoryPool;
 use crate::repr::{ArrowRepr, ColumnReader};
 use crate::spill::SpillFileFactory;
@@ -194,6 +195,7 @@ impl DataFusionExecutor {
         };
         metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);
         Ok(RunningSubtree {
+            plan: plan.clone(),
             pushdowns: pushdowns.take(),
             columns: built.columns,
             nodes: std::mem::take(&mut translator.translated_nodes),
@@ -326,6 +328,7 @@ async fn execute_plan(
 
 /// An offloaded subtree that is running.
 struct RunningSubtree {
+    plan: Arc<Plan>,
     columns: Vec<Option<(Slot, ArrowRepr)>>,
     /// The DataFusion node for each plan node, for collecting statistics.
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
@@ -455,7 +458,8 @@ impl OffloadedRows for RunningSubtree {
             for (at, (id, _)) in self.nodes.iter().rev().enumerate() {
                 let detail =
                     (at == 0).then_some(NodeDetail::ParallelReaders(reader_set.reader_ids.len() as u64));
-                tell(*id, NodeStats { detail, ..reader_set.node_stats(*id) });
+                let stats = reader_set.node_stats(*id, &self.plan.nodes[id.index()].kind);
+                tell(*id, NodeStats { detail: detail.or(stats.detail), ..stats });
             }
             return;
         }
@@ -463,10 +467,9 @@ impl OffloadedRows for RunningSubtree {
             let rows = exec.metrics().and_then(|metrics| metrics.output_rows()).unwrap_or(0) as u64;
             let total_ms = total_compute_time_ms(exec);
             let detail = self.pushdowns.get(id).and_then(pushdown_detail);
-            tell(
-                *id,
-                NodeStats { startup_ms: 0.0, detail, total_ms, rows, loops: 1, ..NodeStats::default() },
-            );
+            let stats =
+                NodeStats { startup_ms: 0.0, detail, total_ms, rows, loops: 1, ..NodeStats::default() };
+            tell(*id, with_measures(stats, &self.plan.nodes[id.index()].kind, measure(exec)));
         }
     }
 }

@@ -43,6 +43,11 @@ type ExecPlanRef = Arc<dyn ExecutionPlan>;
 /// scarce.
 const MAX_SPILL_BUFFER_BYTES: usize = 2 << 20;
 
+/// The name of the metric for the bytes that a sort has sorted in memory.
+pub(crate) const SORT_MEMORY_BYTES: &str = "sort memory bytes";
+/// The name of the metric for the bytes that a sort has merged from temporary files.
+pub(crate) const SORT_DISK_BYTES: &str = "sort disk bytes";
+
 pub(crate) struct SpillingExec {
     /// The DataFusion node that describes the join, aggregation or sort. It is never run, but is exposed as a child so
     /// that it is rewritten and serialised like any other node.

@@ -186,8 +186,7 @@ impl<'a> Translator<'a> {
         };
         self.translated_nodes.push((id, built.exec.clone()));
         let Some(reader_set) = self.reader_set else { return Ok(built) };
-        let exec =
-            Arc::new(NodeStatsExec { node: id, input: built.exec, metrics: reader_set.metrics.clone() });
+        let exec = Arc::new(NodeStatsExec::new(id, built.exec, reader_set.metrics.clone()));
         Ok(TranslatedNode { exec, columns: built.columns })
     }
 
@@ -263,6 +262,7 @@ impl<'a> Translator<'a> {
             ops,
             outputs,
             schema,
+            removed_rows: Default::default(),
         };
         let exec = HeapScanExec::new(source, columns, slots, runner, partitions, self.preserves_order);
         Ok(TranslatedNode { exec: Arc::new(exec), columns: wanted.into_iter().map(Some).collect() })

@@ -194,7 +194,8 @@ impl ReceivedTaskState {
     fn new(peers: &Arc<PeerConnections>, head: TaskHeader<'_>) -> Result<ReceivedTaskState> {
         let (lsn, xmin) = (Lsn::new(head.snapshot.0), head.snapshot.1);
         peers.readers.wait_for_lsn(lsn);
-        let snapshot = peers.engine.txns().borrow_remote_snapshot(lsn, xmin, head.database).map_err(to_datafusion)?;
+        let snapshot =
+            peers.engine.txns().borrow_remote_snapshot(lsn, xmin, head.database).map_err(to_datafusion)?;
         let frame = head.frame.into_iter().map(|value| value.0).collect();
         let around = EvalContext::without_plan(
             head.code.into_owned(),
@@ -243,8 +244,14 @@ impl ReceivedTaskState {
         };
         let (ops, outputs) = (self.share_join_key_filters(scan.work), scan.outputs);
         let schema = output_schema(&outputs, &ops);
-        let runner =
-            BatchProcessor { eval_context: self.eval_context.clone(), backend: None, ops, outputs, schema };
+        let runner = BatchProcessor {
+            eval_context: self.eval_context.clone(),
+            backend: None,
+            ops,
+            outputs,
+            schema,
+            removed_rows: Default::default(),
+        };
         let column = |(attribute, repr, missing): (_, _, Vec<u8>)| ColumnId {
             attribute,
             repr,
@@ -327,11 +334,9 @@ impl PhysicalExtensionCodec for NodeCodec {
                     (receiver.eval_context.clone(), receiver.share_join_key_filters(work));
                 Arc::new(ProgramExec::new(eval_context, None, input.clone(), columns, work, outputs))
             }
-            (SerializedNode::Meter(node), [input]) => Arc::new(NodeStatsExec {
-                node: NodeId(node),
-                input: input.clone(),
-                metrics: receiver.metrics.clone(),
-            }),
+            (SerializedNode::Meter(node), [input]) => {
+                Arc::new(NodeStatsExec::new(NodeId(node), input.clone(), receiver.metrics.clone()))
+            }
             (SerializedNode::Rerun, [input]) => RerunExec::wrap(input.clone()),
             (SerializedNode::Spilling, [node]) => SpillingExec::wrap(node.clone()),
             (SerializedNode::Repeat { intersects: is_intersect }, [input]) => {
@@ -368,6 +373,7 @@ impl PhysicalExtensionCodec for NodeCodec {
             backend: None,
             program,
             column_slots,
+            removed_rows: Default::default(),
         }))
     }
 

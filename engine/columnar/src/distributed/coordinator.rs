@@ -84,8 +84,8 @@ impl ChosenReaders {
         .split_into_stages(plan)
     }
 
-    pub(crate) fn node_stats(&self, node: NodeId) -> NodeStats {
-        meter::sum_node_stats(&self.metrics.clone_inner(), node)
+    pub(crate) fn node_stats(&self, node: NodeId, kind: &redoubt_plan::NodeKind) -> NodeStats {
+        meter::sum_node_stats(&self.metrics.clone_inner(), node, kind)
     }
 
     /// Prepares a plan that has been split into stages for execution, by having `datafusion-distributed` number the

@@ -1,7 +1,7 @@
 //! External sort of one partition: rows that fit in memory are sorted and written as a run, and the runs are merged.
 
 use super::buckets::{BatchStream, BucketWriter, SpilledBucket};
-use super::{SpillingNodeContext, stream_source, with_reservation};
+use super::{SORT_DISK_BYTES, SORT_MEMORY_BYTES, SpillingNodeContext, stream_source, with_reservation};
 use crate::run::BATCH_ROWS;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -11,7 +11,7 @@ use datafusion_execution::TaskContext;
 use datafusion_execution::memory_pool::MemoryConsumer;
 use datafusion_physical_expr::LexOrdering;
 use datafusion_physical_plan::empty::EmptyExec;
-use datafusion_physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion_physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder};
 use datafusion_physical_plan::sorts::sort::SortExec;
 use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -64,9 +64,12 @@ impl SpillingNodeContext {
         }
         drop(input);
         if runs.is_empty() {
+            MetricBuilder::new(&self.metrics).global_counter(SORT_MEMORY_BYTES).add(counter.memory_usage());
             return Ok(with_reservation(self.sort_in_memory(batches)?, Arc::new(memory)));
         }
         self.add_run(&mut runs, batches).await?;
+        let disk_bytes = runs.iter().map(|run| run.rows.bytes()).sum();
+        MetricBuilder::new(&self.metrics).global_counter(SORT_DISK_BYTES).add(disk_bytes);
         while runs.len() > MERGE_FAN_IN {
             self.merge_last_runs(&mut runs).await?;
         }

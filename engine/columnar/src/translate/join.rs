@@ -224,7 +224,13 @@ impl Translator<'_> {
         }
         let schema = schema_of_types(column_slots.iter().flatten().map(|(_, repr)| repr.data_type()));
         let (eval_context, backend) = (self.eval_context.clone(), self.backend.clone());
-        let predicate = Predicate { eval_context, backend, program: condition.program.clone(), column_slots };
+        let predicate = Predicate {
+            eval_context,
+            backend,
+            program: condition.program.clone(),
+            column_slots,
+            removed_rows: Default::default(),
+        };
         Ok(Some(JoinFilter::new(Arc::new(predicate), indices, schema)))
     }
 }
