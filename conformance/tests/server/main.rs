@@ -38,6 +38,7 @@ mod signals;
 mod small_log;
 mod soak;
 mod startup_errors;
+mod statement_limits;
 mod stored_rows;
 mod sweep;
 mod tls;

@@ -14,7 +14,10 @@ pub(crate) fn maintenance_memory_bytes(tx: Transaction<'_>) -> usize {
     const MIN_AUTOVACUUM_WORK_MEM_KIB: usize = 1024;
     let is_automatic = tx.state.transaction_stats.borrow().is_autovacuum;
     let own = usize::try_from(tx.settings.int(Parameter::AutovacuumWorkMem)).ok().filter(|_| is_automatic);
-    own.map_or(tx.settings.int(Parameter::MaintenanceWorkMem) as usize, |kib| {
-        kib.max(MIN_AUTOVACUUM_WORK_MEM_KIB)
-    }) * 1024
+    let mut asked_kib = tx.settings.int(Parameter::MaintenanceWorkMem);
+    // These roles could raise the limit too.
+    if !tx.session_info.is_superuser() && !matches!(tx.is_rds_administrator(), Ok(true)) {
+        asked_kib = asked_kib.min(tx.settings.int(Parameter::StatementMemory));
+    }
+    own.map_or(asked_kib as usize, |kib| kib.max(MIN_AUTOVACUUM_WORK_MEM_KIB)) * 1024
 }

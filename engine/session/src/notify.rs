@@ -157,7 +157,11 @@ impl Session {
     /// Returns the fraction of the queue that is in use.
     fn notify_queue_usage(&self) -> f64 {
         let pages = self.settings.int(Parameter::MaxNotifyQueuePages) as usize;
-        let max_bytes = QUEUE_MAX_BYTES.min(pages * redoubt_page::PAGE_BYTES);
+        let memory_bytes = match self.settings.int(Parameter::MemoryLimit) {
+            0 => usize::MAX,
+            kib => kib as usize * 1024,
+        };
+        let max_bytes = QUEUE_MAX_BYTES.min(pages * redoubt_page::PAGE_BYTES).min(memory_bytes / 4);
         (self.instance.notifications.queued_bytes() as f64 / max_bytes as f64).min(1.0)
     }
 

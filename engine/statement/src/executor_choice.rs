@@ -5,6 +5,7 @@ use crate::scope::StatementScope;
 use crate::session_info::SharedState;
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
+use crate::work_limits::limited_memory_kib;
 use redoubt_analyze::query::{CommandType, Query};
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_exec::Offload;
@@ -143,7 +144,9 @@ impl Transaction<'_> {
 
     fn columnar_options(self) -> ColumnarOptions {
         ColumnarOptions {
-            memory_bytes: self.settings.int(Parameter::RedoubtDatafusionMem) as usize * 1024,
+            memory_bytes: limited_memory_kib(&self.settings.borrow(), Parameter::RedoubtDatafusionMem)
+                as usize
+                * 1024,
             column_cache_limit_bytes: self.column_cache_bytes(),
             work_limits: self.work_limits(),
             forbids_row_executor_fallback: self.requires_datafusion(),
@@ -184,7 +187,7 @@ impl Transaction<'_> {
             semi_joins_hash_smaller_side: true,
             // A sort key that is folded to a constant loses its sort, which DataFusion's windows and limits need.
             rewrites: session.rewrites.without(Rewrite::RowListsToSubqueries).without(Rewrite::ValuesPullup),
-            work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
+            work_mem_kb: limited_memory_kib(&self.settings.borrow(), Parameter::RedoubtDatafusionMem) / 2,
             hints,
             ..session
         }

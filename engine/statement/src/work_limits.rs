@@ -43,7 +43,7 @@ impl Transaction<'_> {
     #[inline]
     pub fn work_limits(self) -> WorkLimits {
         let settings = self.settings.borrow();
-        let sort_bytes = settings.int(Parameter::WorkMem) as usize * 1024;
+        let sort_bytes = limited_memory_kib(&settings, Parameter::WorkMem) as usize * 1024;
         let hash_bytes = sort_bytes as f64 * settings.real(Parameter::HashMemMultiplier);
         let temp_file_limit_bytes =
             u64::try_from(settings.int(Parameter::TempFileLimit)).ok().map(|kib| kib * 1024);
@@ -54,11 +54,17 @@ impl Transaction<'_> {
         };
         WorkLimits {
             sort_bytes,
-            hash_limit_bytes: hash_bytes.min(usize::MAX as f64) as usize,
+            hash_limit_bytes: hash_bytes.min(statement_limit_bytes as f64) as usize,
             dedup_table_limit_bytes: (statement_limit_bytes / 2).min(memory_bytes / 8),
             statement_limit_bytes,
             temp_file_limit_bytes,
             space: self.state.work_space.clone(),
         }
     }
+}
+
+/// Returns an amount of memory that any role may set, but at most `redoubt.statement_memory`.
+#[inline]
+pub(crate) fn limited_memory_kib(settings: &Settings, parameter: Parameter) -> i64 {
+    settings.int(parameter).min(settings.int(Parameter::StatementMemory))
 }
