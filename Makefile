@@ -51,7 +51,7 @@ ifneq ($(origin NAME),command line)
 	@echo "  fuzz            damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
 	@echo "  sweep           every function with large arguments, under a memory limit and a cancel  (ONLY=^st_)"
 	@echo "  many-groups     a volume of 13,000 small protection groups grows, fails over and repairs a node  (GROUPS=)"
-	@echo "  soak            thirty minutes of TPC-B, in which memory and disk space must level off  (MINUTES=)"
+	@echo "  soak            thirty minutes of TPC-B and a mixed load, in which memory and disk space must level off  (MINUTES=)"
 	@echo "  faults          ninety minutes of accidents under load; needs root  (FAULT_MINUTES=, SEED=, ONLY=pairs)"
 	@echo "  failover        failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
 	@echo "  restores        restores and clones of 50 random moments of a load with crashes  (MOMENTS=, LOAD_SECONDS=)"

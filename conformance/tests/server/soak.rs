@@ -2,7 +2,9 @@
 //! growing except for the added rows.
 //!
 //! `make test-all` runs enough transactions for a small log to wrap around twice. `make soak` runs for thirty minutes
-//! at scale 10 with ordinary user settings.
+//! at scale 10 with ordinary user settings, beside the load of `soak/mixed.rs`.
+
+mod mixed;
 
 use redoubt_conformance::{Server, pgbench_path, read_metrics, scratch_dir, unused_port};
 use std::fs;
