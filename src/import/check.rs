@@ -166,7 +166,7 @@ pub(super) fn check_prerequisites(
             && wanted.is_linguistic()
             && let (Some(theirs), Some(ours)) =
                 (collation::detect_glibc_version(source)?, collation::detect_glibc_version(target)?)
-            && theirs != ours
+            && theirs.first_revision() != ours.first_revision()
         {
             notes.push(format!(
                 "the source sorts text as {}, and the target as {}",

@@ -33,14 +33,20 @@ pub(super) fn detect_glibc_version(server: &mut Connection) -> Result<Option<Col
     }
     if matches!(Locale::read(server)?, Locale::Libc { collate, .. } if collate.contains('_')) {
         let is_old = server.is_true("'11'::text < '1-1'")?;
-        return Ok(Some(if is_old { CollatorVersion::Glibc226 } else { CollatorVersion::Glibc228 }));
+        return Ok(Some(if is_old { CollatorVersion::Glibc226R2 } else { CollatorVersion::Glibc228R2 }));
     }
     Ok(CollatorVersion::from_remote_version(&of_others))
 }
 
 /// Makes the databases and collations that this target session creates use the source's collation version.
 pub(super) fn adopt_source_collation_version(source: &mut Connection, target: &mut Connection) -> Result<()> {
-    let Some(version) = detect_glibc_version(source)? else { return Ok(()) };
+    let Some(mut version) = detect_glibc_version(source)? else { return Ok(()) };
+    // A source that knows the second revision has the first in the names of the locales that keep it.
+    if source.is_true(
+        "EXISTS (SELECT FROM pg_settings WHERE name = 'redoubt.collation_version' AND 'glibc-2.28-r2' = ANY (enumvals))",
+    )? {
+        version = version.latest_revision();
+    }
     target.run(&format!(
         "SELECT set_config(name, '{}', false) FROM pg_settings WHERE name = 'redoubt.collation_version'",
         version.name()

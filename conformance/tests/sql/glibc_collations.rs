@@ -129,3 +129,37 @@ fn composite_key_fields_and_range_bounds_keep_their_collations() {
     check_in_all_plans(&server, "copied", "SELECT w FROM t ORDER BY a", "éB|éa|ZB|Za");
     server.assert_integrity();
 }
+
+#[test]
+fn corrected_locales_sort_as_in_glibc_and_unmatched_ones_are_refused() {
+    let server = Server::start(&scratch_dir("glibc-revisions").join("data"));
+    for (locale, expected) in [
+        ("lt_LT", "akis|avis|ąsa|ežeras|ėjo|ikrai|įmonė|yla|jūra|upė|ūkis"),
+        ("hu_HU", "cukor|csak|déü|deű|kassza|kaszt"),
+        ("da_DK", "Zebra|zebra|æble|øl|å|aa|ål|Aalborg"),
+        ("vi_VN", "ba|bà|bả|bã|bá|bạ|băn|dư|đa"),
+        ("zh_CN", "长|行|十|时|使|世|事|市|是|重"),
+    ] {
+        let sql = format!(
+            "CREATE COLLATION \"{locale}\" (locale = '{locale}.UTF-8');
+             SELECT w FROM string_to_table('{expected}', '|') w ORDER BY w COLLATE \"{locale}\""
+        );
+        assert_eq!(psql_output(&server, "postgres", &sql), expected);
+    }
+    for (database, locale, expected) in [
+        ("new", "lt_LT.UTF-8", "lt_LT.UTF-8|glibc-2.28-r2|f"),
+        ("old", "lt_LT.UTF-8@glibc-2.28", "lt_LT.UTF-8@glibc-2.28|glibc-2.28|t"),
+        ("same", "de_DE.UTF-8@glibc-2.28-r2", "de_DE.UTF-8|glibc-2.28|t"),
+    ] {
+        server.psql(&format!("CREATE DATABASE {database} TEMPLATE template0 LOCALE '{locale}'"));
+        let sql = "SELECT datcollate, datcollversion, 'ąsa'::text < 'avis' FROM pg_database WHERE datname = current_catalog";
+        assert_eq!(psql_output(&server, database, sql), expected);
+    }
+    for sql in [
+        "CREATE DATABASE refused TEMPLATE template0 LOCALE 'km_KH.UTF-8'",
+        "CREATE COLLATION refused (locale = 'km_KH.UTF-8')",
+    ] {
+        assert!(psql_output(&server, "postgres", sql).contains("is not supported"), "{sql}");
+        server.psql(&sql.replace("UTF-8", "UTF-8@glibc-2.28"));
+    }
+}

@@ -27,6 +27,9 @@ struct BuiltInCollation {
     fixed_versions: [(Oid, CollatorVersion); 2],
 }
 
+/// The default version of the built-in collations. Their locale has only a first revision.
+const BUILT_IN_DEFAULT: CollatorVersion = CollatorVersion::Glibc228;
+
 const BUILT_IN_COLLATIONS: [BuiltInCollation; 2] = [
     BuiltInCollation {
         oid: 16010,
@@ -51,7 +54,7 @@ impl PgDatabase {
             _ => CollatorVersion::LIBC_DEFAULT,
         };
         let mut row = self.without_version_in_locale()?;
-        if let Some(collator) = self.collation()?.collator.filter(|collator| collator.version != default) {
+        if let Some(collator) = self.collation()?.collator.filter(|collator| !collator.sorts_as(default)) {
             row.datcollate = versioned_name(&row.datcollate, collator.version);
         }
         Ok(row)
@@ -80,16 +83,16 @@ impl PgCollation {
     /// Fails if the locale name is invalid.
     pub fn with_version_in_locale(&self, of_database: CollatorVersion) -> PgResult<PgCollation> {
         let mut row = self.clone();
-        let Some(version) = self.collation()?.collator.map(|collator| collator.version) else {
-            return Ok(row);
-        };
+        let Some(collator) = self.collation()?.collator else { return Ok(row) };
+        let version = collator.version;
         if let Some(locale) = &self.colllocale {
             if version != CollatorVersion::Icu {
                 row.colllocale = Some(versioned_name(without_icu_version(locale), version));
             }
         } else if let Some(collate) = &self.collcollate {
             let locale = split_libc_version(collate).0;
-            let is_implied = [version, of_database] == [CollatorVersion::LIBC_DEFAULT; 2]
+            let is_implied = collator.sorts_as(CollatorVersion::LIBC_DEFAULT)
+                && of_database == BUILT_IN_DEFAULT
                 && self.collversion.as_deref() == Some(version.name());
             row.collcollate = Some(if is_implied { locale.into() } else { versioned_name(locale, version) });
             row.collctype = self.collctype.as_deref().map(|ctype| split_libc_version(ctype).0.into());
@@ -106,7 +109,7 @@ impl CatalogView<'_> {
     pub fn built_in_collation_version(&self) -> PgResult<CollatorVersion> {
         let row = self.collation_by_oid(BUILT_IN_COLLATIONS[0].oid)?;
         let version = row.and_then(|row| CollatorVersion::from_libc_name(row.collversion.as_deref()?));
-        Ok(version.unwrap_or(CollatorVersion::LIBC_DEFAULT))
+        Ok(version.unwrap_or(BUILT_IN_DEFAULT))
     }
 }
 
@@ -192,7 +195,7 @@ fn built_in_row(old: &PgCollation, version: CollatorVersion) -> PgCollation {
             false => versioned_name(built_in.name, version),
         };
         if row.oid == built_in.oid {
-            row.collname = name(version, version == CollatorVersion::LIBC_DEFAULT);
+            row.collname = name(version, version == BUILT_IN_DEFAULT);
             row.collversion = Some(version.name().into());
         } else if let Some((_, fixed)) = built_in.fixed_versions.iter().find(|(oid, _)| *oid == row.oid) {
             row.collname = name(*fixed, *fixed == version);

@@ -1,8 +1,9 @@
 //! Collators, which order strings by the rules of a language, and their versions.
 
-use super::glibc::{GlibcRelease, Language, WeightTable};
+use super::glibc::{Correction, GlibcRelease, Language, WeightTable};
 use icu_collator::CollatorBorrowed;
 use parking_lot::Mutex;
+use redoubt_error::{PgError, PgResult};
 use rustc_hash::FxHashMap;
 use std::cmp::Ordering;
 use std::sync::{LazyLock, OnceLock};
@@ -20,11 +21,15 @@ pub enum CollatorVersion {
     Glibc226,
     /// The order of glibc 2.28 and later.
     Glibc228,
+    /// The second revision of [`CollatorVersion::Glibc226`]. Only a locale that it corrects has this version.
+    Glibc226R2,
+    /// The second revision of [`CollatorVersion::Glibc228`]. Only a locale that it corrects has this version.
+    Glibc228R2,
 }
 
 impl CollatorVersion {
     /// The version of a `libc` locale for which nothing asks for another.
-    pub const LIBC_DEFAULT: CollatorVersion = CollatorVersion::Glibc228;
+    pub const LIBC_DEFAULT: CollatorVersion = CollatorVersion::Glibc228R2;
 
     /// Returns the version string that the catalogs store.
     pub const fn name(self) -> &'static str {
@@ -33,14 +38,60 @@ impl CollatorVersion {
             CollatorVersion::IcuWithCitextAndJsonb => "icu4x-2.4-all",
             CollatorVersion::Glibc226 => "glibc-2.26",
             CollatorVersion::Glibc228 => "glibc-2.28",
+            CollatorVersion::Glibc226R2 => "glibc-2.26-r2",
+            CollatorVersion::Glibc228R2 => "glibc-2.28-r2",
         }
+    }
+
+    /// Returns the first revision of this order.
+    #[must_use]
+    pub fn first_revision(self) -> CollatorVersion {
+        match self {
+            CollatorVersion::Glibc226R2 => CollatorVersion::Glibc226,
+            CollatorVersion::Glibc228R2 => CollatorVersion::Glibc228,
+            other => other,
+        }
+    }
+
+    /// Returns the revision of this order that is closest to glibc's.
+    #[must_use]
+    pub fn latest_revision(self) -> CollatorVersion {
+        match self {
+            CollatorVersion::Glibc226 => CollatorVersion::Glibc226R2,
+            CollatorVersion::Glibc228 => CollatorVersion::Glibc228R2,
+            other => other,
+        }
+    }
+
+    /// Returns the version that a locale such as `de_DE` gets when this one is requested: the first revision, unless
+    /// the second corrects the locale.
+    pub(super) fn for_locale(self, locale: &str) -> CollatorVersion {
+        if self.correction(locale).is_some() { self } else { self.first_revision() }
+    }
+
+    fn glibc_release(self) -> Option<GlibcRelease> {
+        match self {
+            CollatorVersion::Glibc226 | CollatorVersion::Glibc226R2 => Some(GlibcRelease::V2_26),
+            CollatorVersion::Glibc228 | CollatorVersion::Glibc228R2 => Some(GlibcRelease::V2_28),
+            CollatorVersion::Icu | CollatorVersion::IcuWithCitextAndJsonb => None,
+        }
+    }
+
+    fn correction(self, locale: &str) -> Option<Correction> {
+        Correction::for_locale(locale, self.glibc_release().filter(|_| self != self.first_revision())?)
     }
 
     /// Parses a version string, accepting only the versions that the provider `libc` can have.
     pub fn from_libc_name(name: &str) -> Option<CollatorVersion> {
-        [CollatorVersion::Icu, CollatorVersion::Glibc226, CollatorVersion::Glibc228]
-            .into_iter()
-            .find(|version| version.name() == name)
+        [
+            CollatorVersion::Icu,
+            CollatorVersion::Glibc226,
+            CollatorVersion::Glibc228,
+            CollatorVersion::Glibc226R2,
+            CollatorVersion::Glibc228R2,
+        ]
+        .into_iter()
+        .find(|version| version.name() == name)
     }
 
     /// Parses the version string of a `libc` collation on another server. That server may be Redoubt, or PostgreSQL,
@@ -48,7 +99,7 @@ impl CollatorVersion {
     pub fn from_remote_version(name: &str) -> Option<CollatorVersion> {
         let Some(minor) = name.strip_prefix("2.") else { return CollatorVersion::from_libc_name(name) };
         let minor: u32 = minor.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
-        Some(if minor < 28 { CollatorVersion::Glibc226 } else { CollatorVersion::Glibc228 })
+        Some(if minor < 28 { CollatorVersion::Glibc226R2 } else { CollatorVersion::Glibc228R2 })
     }
 }
 
@@ -62,13 +113,20 @@ pub(super) enum CollationRules {
 
 impl CollationRules {
     /// Returns the glibc rules of a locale such as `de_DE`, or `None` if `version` is not a glibc version.
-    pub(super) fn glibc(locale: &str, version: CollatorVersion) -> Option<CollationRules> {
-        let release = match version {
-            CollatorVersion::Glibc226 => GlibcRelease::V2_26,
-            CollatorVersion::Glibc228 => GlibcRelease::V2_28,
-            CollatorVersion::Icu | CollatorVersion::IcuWithCitextAndJsonb => return None,
+    pub(super) fn glibc(locale: &str, version: CollatorVersion) -> PgResult<Option<CollationRules>> {
+        let Some(release) = version.glibc_release() else { return Ok(None) };
+        let language = Language::for_locale(locale, release);
+        let language = match version.correction(locale) {
+            Some(correction) if correction.is_unmatched() => {
+                let first = version.first_revision().name();
+                return Err(PgError::unsupported(format!("the sort order of locale \"{locale}\" in {first}")).hint(
+                    format!("Use the provider icu, or the locale \"{locale}.UTF-8@{first}\", whose order is only similar."),
+                ));
+            }
+            Some(correction) => language.corrected(correction),
+            None => language,
         };
-        Some(CollationRules::Glibc(Language::for_locale(locale, release), OnceLock::new()))
+        Ok(Some(CollationRules::Glibc(language, OnceLock::new())))
     }
 }
 
@@ -101,6 +159,11 @@ impl PartialEq for Collator {
 impl Eq for Collator {}
 
 impl Collator {
+    /// Whether a request for `version` gives this collator's locale the order that it has.
+    pub fn sorts_as(&self, version: CollatorVersion) -> bool {
+        version.for_locale(&self.locale) == self.version
+    }
+
     /// Returns the collator of a row's field, by its position among the non-dropped fields.
     pub(super) fn for_field(&'static self, at: usize) -> Option<&'static Collator> {
         match &self.rules {

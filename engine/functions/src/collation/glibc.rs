@@ -10,10 +10,12 @@
 //!
 //! Indexes store these keys and constraints rely on the order, so neither may ever change.
 
+mod corrections;
 mod language;
 mod table;
 mod weights;
 
+pub(super) use corrections::Correction;
 pub(super) use language::Language;
 pub(super) use table::WeightTable;
 

@@ -37,13 +37,15 @@ impl Collation {
     /// the catalog. An unknown version uses ICU's order.
     ///
     /// # Errors
-    /// `22023` if a name is not that of a UTF-8 locale.
+    /// `22023` if a name is not that of a UTF-8 locale, `0A000` if that version of its order is not built.
     pub fn libc(collate: &str, ctype: &str, stored: Option<&str>) -> PgResult<Collation> {
         let ((collate, named), (ctype, _)) = (split_libc_version(collate), split_libc_version(ctype));
         let version =
             named.or(stored.and_then(CollatorVersion::from_libc_name)).unwrap_or(CollatorVersion::Icu);
         Ok(Collation {
-            collator: libc_language(collate)?.map(|name| get_collator(name, version, true)).transpose()?,
+            collator: libc_language(collate)?
+                .map(|name| get_collator(name, version.for_locale(name), true))
+                .transpose()?,
             letters: if matches!(ctype, "C" | "POSIX") { CtypeRules::Ascii } else { CtypeRules::Unicode },
             full_case: false,
             is_builtin: false,
@@ -267,7 +269,7 @@ fn get_or_create_collator(
         return Ok(collator);
     }
     let locale = parse(name).ok_or_else(|| invalid_locale_error(name))?;
-    let rules = match CollationRules::glibc(name, version) {
+    let rules = match CollationRules::glibc(name, version)? {
         Some(rules) => rules,
         None => {
             let rules = CollatorBorrowed::try_new((&locale).into(), collator_options(&locale, name)?);

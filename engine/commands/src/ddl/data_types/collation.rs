@@ -71,10 +71,11 @@ pub(crate) fn configured_collation_version(scope: &StatementScope<'_>) -> Option
     CollatorVersion::from_libc_name(scope.tx.settings.borrow().text(Parameter::CollationVersion))
 }
 
-/// Returns the version for a new `libc` collation: the configured one, or else that of this database's built-in
-/// collations.
+/// Returns the version for a new `libc` collation: the configured one, or else the latest revision of that of this
+/// database's built-in collations.
 fn collator_version_for_new_collation(scope: &StatementScope<'_>) -> PgResult<CollatorVersion> {
-    configured_collation_version(scope).map_or_else(|| scope.catalog().built_in_collation_version(), Ok)
+    configured_collation_version(scope)
+        .map_or_else(|| Ok(scope.catalog().built_in_collation_version()?.latest_revision()), Ok)
 }
 
 pub(crate) fn refresh_collation_version(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<()> {

@@ -244,7 +244,7 @@ impl NewDatabaseOptions {
         }
         let own = row.collation()?.version().and_then(|name| CollatorVersion::from_libc_name(&name));
         let chosen = own.or(self.named_version).or(configured_collation_version(scope));
-        Ok(Some(chosen.unwrap_or(CollatorVersion::LIBC_DEFAULT)))
+        Ok(Some(chosen.unwrap_or(CollatorVersion::LIBC_DEFAULT).first_revision()))
     }
 
     /// Returns the new database's `datlocale`.

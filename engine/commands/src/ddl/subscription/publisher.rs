@@ -125,7 +125,7 @@ pub(super) fn check_collation_version(
     scope: &StatementScope<'_>,
     remote: &mut RemoteConnection,
 ) -> PgResult<()> {
-    let Some(own) = scope.catalog().collation(collation::DEFAULT_OID)?.version() else { return Ok(()) };
+    let Some(own) = scope.catalog().collation(collation::DEFAULT_OID)?.collator else { return Ok(()) };
     let query =
         "SELECT to_jsonb(d) ->> 'datcollversion' FROM pg_database d WHERE datname = current_database()";
     let theirs = remote
@@ -133,7 +133,8 @@ pub(super) fn check_collation_version(
         .into_text_rows::<1>()?
         .pop()
         .and_then(|[name]| CollatorVersion::from_remote_version(&name));
-    if let Some(theirs) = theirs.map(CollatorVersion::name).filter(|theirs| *theirs != &*own) {
+    if let Some(theirs) = theirs.filter(|theirs| !own.sorts_as(*theirs)).map(CollatorVersion::name) {
+        let own = own.version.name();
         let message = format!("the publisher sorts text as {theirs}, and this database as {own}");
         scope.tx.notice(
             PgError::report(Severity::Warning, code::WARNING, message)

@@ -1,6 +1,6 @@
 //! The differences between individual glibc locales and their common base order.
 
-use super::GlibcRelease;
+use super::{Correction, GlibcRelease};
 
 /// The languages whose alphabets have additional letters. The sort position of those letters is taken from ICU's rules
 /// for the language.
@@ -18,6 +18,7 @@ pub(crate) struct Language {
     /// Whether the accents of a Latin word are compared from the last to the first.
     pub(super) has_backward_accents: bool,
     pub(super) sorts_uppercase_first: bool,
+    pub(super) correction: Option<Correction>,
 }
 
 impl Language {
@@ -42,7 +43,24 @@ impl Language {
         let has_backward_accents = locale == "fr_CA" || is_old && !matches!(language, "de" | "lb" | "tr");
         let has_upper_case_first = matches!(locale, "en_CA" | "fr_CA" | "iu_CA")
             || matches!(alphabet, "da" | "et" | "no" | "tr" | "uk");
-        Language { release, alphabet, has_backward_accents, sorts_uppercase_first: has_upper_case_first }
+        Language {
+            release,
+            alphabet,
+            has_backward_accents,
+            sorts_uppercase_first: has_upper_case_first,
+            correction: None,
+        }
+    }
+
+    /// Returns the language in its second revision.
+    pub(in crate::collation) fn corrected(self, correction: Correction) -> Language {
+        Language {
+            alphabet: correction.argument("alphabet:").unwrap_or("und"),
+            sorts_uppercase_first: correction.has("upper-first"),
+            has_backward_accents: self.has_backward_accents || correction.has("backward"),
+            correction: Some(correction),
+            ..self
+        }
     }
 
     pub(super) fn is_before_glibc_2_28(self) -> bool {

@@ -68,7 +68,7 @@ pub(crate) struct WeightTable {
     elements: Vec<CollationElement>,
     /// Indexes into `elements`, by code point.
     element_index_by_char: Vec<u32>,
-    /// The index in `elements` of each contraction: two or three characters that sort as a unit.
+    /// The index in `elements` of each contraction: two to four characters that sort as a unit.
     contractions: FxHashMap<Box<str>, u32>,
     /// The length in bytes of a letter's encoded weight, indexed by the weight's first byte.
     weight_len_by_first_byte: [u8; 256],
@@ -194,7 +194,9 @@ impl WeightTable {
                     FourthLevelWeight::BelowCommon(weight_bytes_for_rank(CONTROL_CHAR_WEIGHT, rank))
                 }
                 // A space that sorts as a letter has weights only on the first and fourth levels.
-                None if first == ' ' && element.case_weights.is_empty() => {
+                None if first == ' ' && element.case_weights.is_empty()
+                    || weights.sorts_before_punctuation =>
+                {
                     FourthLevelWeight::BelowCommon(smallvec![BLANK_WEIGHT])
                 }
                 None if self.release == GlibcRelease::V2_26
@@ -270,7 +272,7 @@ impl WeightTable {
     /// Finds the longest contraction (a sequence of characters that sorts as a unit) at the start of `text`. Returns
     /// its index among the collation elements and its length in bytes.
     fn longest_contraction(&self, text: &str) -> Option<(usize, usize)> {
-        let ends = text.char_indices().skip(1).take(2).map(|(at, c)| at + c.len_utf8());
+        let ends = text.char_indices().skip(1).take(3).map(|(at, c)| at + c.len_utf8());
         ends.filter_map(|end| Some((*self.contractions.get(&text[..end])? as usize, end))).last()
     }
 
@@ -352,7 +354,10 @@ fn compute_element_weights(language: Language) -> Vec<(String, Weights)> {
         contractions.extend(digraphs(&weigher).map(|text| (text.clone(), weigher.element_weights(&text))));
     }
     all.extend(contractions);
-    all
+    match language.correction {
+        Some(correction) => correction.apply(all, &weigher, language.release),
+        None => all,
+    }
 }
 
 /// Returns the sequences of Latin letters that a language treats as one letter, in lower, title and upper case.

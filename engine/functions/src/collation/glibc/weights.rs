@@ -45,6 +45,8 @@ pub(super) struct Weights {
     /// Whether this is a Latin letter that the language's own rules move to a different place in the alphabet. Such a
     /// letter has no fourth-level weight.
     pub is_tailored: bool,
+    /// Whether this letter has the lowest weight on the fourth level.
+    pub sorts_before_punctuation: bool,
 }
 
 /// Computes the weights of elements for one language.
@@ -57,7 +59,7 @@ pub(super) struct WeightCalculator {
     /// The first-level sort weights of the first letter of the Latin, Greek, Cyrillic and Georgian scripts, under ICU's
     /// language-neutral (root) collation.
     script_start_keys: [Vec<u8>; 4],
-    upper_case_weight: u8,
+    pub(super) upper_case_weight: u8,
 }
 
 impl WeightCalculator {
@@ -266,7 +268,7 @@ impl WeightCalculator {
         letters
     }
 
-    fn accent_weight(&self, mark: char) -> AccentWeight {
+    pub(super) fn accent_weight(&self, mark: char) -> AccentWeight {
         let [_, second, _] = sort_key_levels(&self.root_collator, &mark.to_string());
         second
     }
