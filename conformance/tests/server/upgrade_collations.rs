@@ -200,3 +200,27 @@ fn a_label_does_not_widen_an_existing_membership() {
     let options = "SELECT inherit_option, set_option FROM pg_auth_members WHERE roleid = 'payroll'::regrole";
     assert_eq!(server.psql(options), "f|f");
 }
+
+#[test]
+fn domains_and_locales_of_format_7_keep_their_meaning_in_a_dump() {
+    let upgraded = Server::start(&unpack_old_directory("format-7-domains"));
+    let restored = restore_into_new_cluster(&upgraded, 15);
+    for server in [upgraded, restored] {
+        for (sql, expected) in [
+            ("INSERT INTO word TABLE word RETURNING *", "á|É"),
+            ("TABLE joined", "{a,b}{c}|x{a,b}"),
+            ("INSERT INTO spread TABLE spread ON CONFLICT DO NOTHING; SELECT count(*) FROM spread", "12"),
+            ("SET enable_seqscan = off; SELECT count(*) FROM coded WHERE c = '{a}'", "1"),
+            ("SET enable_seqscan = off; SELECT string_agg(w, ' ' ORDER BY w) FROM zodis", "ąsa avis"),
+            ("SELECT 'a' < 'B' COLLATE khmer", "t"),
+            ("CREATE COLLATION newer (locale = 'lt_LT.UTF-8'); SELECT 'ąsa' < 'avis' COLLATE newer", "f"),
+        ] {
+            assert_eq!(psql_output(&server, "postgres", sql), expected, "{sql}");
+        }
+        for refused in ["SELECT 'B'::early", "SELECT 'b'::mixed", "INSERT INTO post VALUES ('{}')"] {
+            assert!(psql_output(&server, "postgres", refused).contains("violates check"), "{refused}");
+        }
+        assert_eq!(psql_output(&server, "lietuva", "SELECT 'ąsa'::text < 'avis'"), "t");
+        server.assert_integrity();
+    }
+}

@@ -269,7 +269,8 @@ impl ServerPair {
                 "{name} had no switchover"
             );
         }
-        assert!(!tally.aging_step_counts.is_empty(), "{name} has aged no table");
+        // `dumps` builds its schemas in Redoubt alone, and ageing needs the same tables on both servers.
+        assert!(name == "dumps" || !tally.aging_step_counts.is_empty(), "{name} has aged no table");
         tally
     }
 }

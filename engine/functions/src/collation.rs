@@ -14,6 +14,7 @@ pub(crate) mod search;
 
 pub use collator::{Collator, CollatorVersion};
 pub use locale::{builtin_locale, language_tag, split_libc_version, without_icu_version};
+pub(crate) use nested_domains::type_for_hashing;
 pub use nested_domains::{nests_bpchar_or_oidvector_domain, normalize_nested_domains};
 pub use ops::{greatest, least, to_sort_key_form};
 
@@ -355,6 +356,9 @@ impl ValueOrder {
             (Datum::Array(a), Datum::Array(b)) if compare::have_incomparable_elements(a, b) => {
                 Err(PgError::new(code::DATATYPE_MISMATCH, "cannot compare arrays of different element types"))
             }
+            (Datum::Array(array), Datum::Array(_)) if self.ignores_array_bounds(env, array)? => {
+                Ok(compare::cmp(types::OIDVECTOR, a, b))
+            }
             (Datum::Array(a), Datum::Array(b)) if self.type_oid != types::OIDVECTOR => {
                 for (x, y) in a.elems.iter().zip(&b.elems) {
                     let order =
@@ -363,12 +367,7 @@ impl ValueOrder {
                         return Ok(order);
                     }
                 }
-                let shapes = if self.ignores_array_bounds(env, a)? {
-                    Ordering::Equal
-                } else {
-                    compare::cmp_shapes(a, b)
-                };
-                Ok(a.elems.len().cmp(&b.elems.len()).then(shapes))
+                Ok(a.elems.len().cmp(&b.elems.len()).then(compare::cmp_shapes(a, b)))
             }
             (Datum::Text(x), Datum::Text(y)) if x.ends_with(' ') || y.ends_with(' ') => {
                 Ok(self.for_element_or_field(env)?.compare(a, b))

@@ -3,6 +3,7 @@
 
 use crate::args::{arg, builtins};
 use crate::catalog_types::acl_hash_input;
+use crate::collation::type_for_hashing;
 use crate::jsonb::Jsonb;
 use crate::numeric::Numeric;
 use crate::range::io::{flag, span_flags};
@@ -38,6 +39,26 @@ impl HashWidth {
 struct HashContext<'a> {
     env: &'a dyn Env,
     jsonb_hash_fn: fn(&Jsonb, HashWidth) -> u64,
+    /// Whether a nested domain over `char(n)` or `oidvector` is hashed as its base type. Up to volume format 7 it was
+    /// not.
+    recognizes_domains: bool,
+}
+
+impl HashContext<'_> {
+    fn new(env: &dyn Env) -> HashContext<'_> {
+        HashContext { env, jsonb_hash_fn: Jsonb::hash, recognizes_domains: true }
+    }
+
+    /// Hashes an element of an array or a field of a row.
+    fn hash_part(self, type_oid: Oid, part: &Datum, width: HashWidth) -> PgResult<u64> {
+        match part {
+            Datum::Null => Ok(0),
+            _ if self.recognizes_domains => {
+                hash_value(type_for_hashing(self.env, type_oid, part)?, part, self, width)
+            }
+            _ => hash_value(type_oid, part, self, width),
+        }
+    }
 }
 
 /// The three-word internal state of `lookup3`.
@@ -173,7 +194,7 @@ fn hash_array(array: &ArrayValue, parts: HashContext<'_>, width: HashWidth) -> P
         if (at + 1).is_multiple_of(ELEMENTS_PER_INTERRUPT_CHECK) {
             crate::interrupts::check()?;
         }
-        let hash = if elem.is_null() { 0 } else { hash_value(array.elem_type, elem, parts, width)? };
+        let hash = parts.hash_part(array.elem_type, elem, width)?;
         result = combine_hashes(result, hash, width);
     }
     Ok(result)
@@ -183,7 +204,7 @@ fn hash_record(record: &RecordValue, parts: HashContext<'_>, width: HashWidth) -
     let mut result = 0_u64;
     for (attr, field) in record.desc.attrs.iter().zip(&record.fields).filter(|(attr, _)| !attr.dropped) {
         check_hashable(attr.type_oid, parts, width)?;
-        let hash = if field.is_null() { 0 } else { hash_value(attr.type_oid, field, parts, width)? };
+        let hash = parts.hash_part(attr.type_oid, field, width)?;
         result = combine_hashes(result, hash, width);
     }
     Ok(result)
@@ -326,16 +347,25 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: HashContext<'_>, width: HashW
 
 fn hash32(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let value = ctx.value_order_for_equality(type_oid)?.hashable_form(ctx.env, arg(args, 0)?)?;
-    hash_value(type_oid, &value, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::hash }, HashWidth::Bits32)
+    hash_value(type_oid, &value, HashContext::new(ctx.env), HashWidth::Bits32)
         .map(|hash| Datum::Int4(hash as i32))
 }
 
 fn hash64(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    hash_with_seed(type_oid, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::hash }, ctx, args)
+    hash_with_seed(type_oid, HashContext::new(ctx.env), ctx, args)
 }
 
 fn legacy_hash_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    hash_with_seed(0, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::legacy_hash }, ctx, args)
+    hash_with_seed(
+        0,
+        HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::legacy_hash, recognizes_domains: false },
+        ctx,
+        args,
+    )
+}
+
+fn format_7_hash_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    hash_with_seed(0, HashContext { recognizes_domains: false, ..HashContext::new(ctx.env) }, ctx, args)
 }
 
 fn hash_with_seed(
@@ -388,6 +418,7 @@ builtins! {
     "hash_array" = hash;
     "hash_array_extended" = hash_extended;
     "hash_extended_format_4" = legacy_hash_extended;
+    "hash_extended_format_7" = format_7_hash_extended;
     "hash_numeric" = hash;
     "hash_numeric_extended" = hash_extended;
     "hash_multirange" = hash;

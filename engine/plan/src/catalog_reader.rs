@@ -353,13 +353,9 @@ impl PlanCatalog for CatalogReader<'_> {
             .find(|row| row.amprocnum == EXTENDED_HASH_SUPPORT_NUMBER && row.amproclefttype == type_oid);
         let Some(row) = row else { return Ok(None) };
         let symbol = self.function_symbol(row.amproc)?.0;
-        let is_old = crate::partition::JSONB_HASH_FUNCTIONS.contains(&&*symbol)
-            && self.host.uses_format_4_partition_hash();
-        let function = self.host.internal_function(if is_old {
-            crate::partition::FORMAT_4_HASH_FUNCTION
-        } else {
-            &symbol
-        });
+        let may_be_old = crate::partition::JSONB_HASH_FUNCTIONS.contains(&&*symbol);
+        let old = self.host.unmigrated_partition_hash().filter(|_| may_be_old);
+        let function = self.host.internal_function(old.unwrap_or(&symbol));
         Ok(function.map(|function| (function, row.amproc)))
     }
 

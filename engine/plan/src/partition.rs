@@ -470,6 +470,13 @@ pub const JSONB_HASH_FUNCTIONS: [&str; 5] = [
 /// earlier of the on-disk data format.
 pub const FORMAT_4_HASH_FUNCTION: &str = "hash_extended_format_4";
 
+/// The function that replaces the hash of an array or a row for a table that was partitioned under version 7 or earlier
+/// of the on-disk data format, if its key nests a domain over `char(n)` or `oidvector`.
+pub const FORMAT_7_HASH_FUNCTION: &str = "hash_extended_format_7";
+
+/// The functions that keep the routing of tables from older formats.
+pub const OLD_HASH_FUNCTIONS: [&str; 2] = [FORMAT_4_HASH_FUNCTION, FORMAT_7_HASH_FUNCTION];
+
 /// Adds a column's hash code to that of the columns before it (`hash_combine64`).
 pub fn combine_hashes(all: u64, next: u64) -> u64 {
     all ^ next.wrapping_add(0x49a0_f4dd_15e5_a8e3).wrapping_add(all << 54).wrapping_add(all >> 7)

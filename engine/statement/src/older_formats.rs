@@ -43,11 +43,17 @@ pub enum Migration {
     DumpableCatalogs = 8,
     /// Records each database's text search version. Volume formats up to 7 had only one.
     TextSearchVersions = 9,
+    /// Migrates tables that are hash-partitioned on an array or a row with a domain over `char(n)` or `oidvector`.
+    /// Volume formats up to 7 did not hash it as its base type.
+    NestedDomainPartitions = 20,
+    /// Migrates the hash indexes on such values, and the B-tree keys with a domain over `oidvector`, which sorted as an
+    /// array.
+    NestedDomainKeys = 21,
 }
 
 impl Migration {
     /// All migrations, in the order in which they run.
-    pub const ALL: [Migration; 9] = [
+    pub const ALL: [Migration; 11] = [
         Self::AnalyzeStoredDefinitions,
         Self::JsonbPartitions,
         Self::JsonbHashes,
@@ -57,6 +63,8 @@ impl Migration {
         Self::DumpableCatalogs,
         Self::TextSearchVersions,
         Self::RejectedDefinitions,
+        Self::NestedDomainPartitions,
+        Self::NestedDomainKeys,
     ];
 
     /// Whether any database may still need this migration.
@@ -98,7 +106,16 @@ impl Migration {
                 }
                 Self::JsonbHashes => index.method == HASH && holds(types::JSONB)?,
                 Self::OidvectorKeys => index.method != HASH && holds(types::OIDVECTOR)?,
+                Self::NestedDomainKeys => {
+                    let whole = match &column.expression {
+                        Some(text) => read_expression(scope, text, &table)?.ty().type_oid,
+                        None => table.desc.attrs[column.attnum as usize - 1].type_oid,
+                    };
+                    nests_domain_with_old_hash(scope, whole)?
+                        && (index.method == HASH || holds(types::OIDVECTOR)?)
+                }
                 Self::JsonbPartitions
+                | Self::NestedDomainPartitions
                 | Self::ViewColumnOrigins
                 | Self::ToastIndexes
                 | Self::DumpableCatalogs
@@ -108,7 +125,7 @@ impl Migration {
                 return Ok(true);
             }
         }
-        Ok(self == Self::JsonbHashes && calls_jsonb_hash(scope, index)?)
+        Ok(matches!(self, Self::JsonbHashes | Self::NestedDomainKeys) && calls_jsonb_hash(scope, index)?)
     }
 
     fn bit_mask(self) -> u64 {
@@ -136,12 +153,37 @@ pub fn type_contains(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgRes
     Ok(seen.contains(&part))
 }
 
+/// Whether an element or field of the type, at any depth, is a domain over `char(n)` or `oidvector`.
+///
+/// # Errors
+/// Fails if a catalog page cannot be read.
+pub fn nests_domain_with_old_hash(scope: &StatementScope<'_>, whole: Oid) -> PgResult<bool> {
+    let catalog = scope.catalog();
+    let info = catalog.require_type_info(catalog.base_type(whole, -1)?.0)?;
+    let parts = match info.typtype {
+        _ if is_built_in(info.oid) => Vec::new(),
+        'c' => catalog.composite_desc(info.oid)?.attrs.iter().map(|field| field.type_oid).collect(),
+        _ => vec![info.elem],
+    };
+    for part in parts.into_iter().filter(|part| !is_built_in(*part)) {
+        if matches!(catalog.base_type(part, -1)?, (types::OIDVECTOR, _) | (types::BPCHAR, 0..))
+            || nests_domain_with_old_hash(scope, part)?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Whether a search of the index might miss entries that an earlier release created, because their key format has not
 /// been migrated yet.
 pub(crate) fn may_have_old_format_keys(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
-    [Migration::JsonbHashes, Migration::OidvectorKeys].into_iter().try_fold(false, |found, migration| {
-        Ok(found || migration.is_pending(scope.engine()) && migration.changes_index_keys(scope, index)?)
-    })
+    [Migration::JsonbHashes, Migration::OidvectorKeys, Migration::NestedDomainKeys].into_iter().try_fold(
+        false,
+        |found, migration| {
+            Ok(found || migration.is_pending(scope.engine()) && migration.changes_index_keys(scope, index)?)
+        },
+    )
 }
 
 /// Whether an index's expressions or its predicate may call a `jsonb` hash function, directly or indirectly. To be

@@ -92,8 +92,12 @@ impl PlannerHost for StatementScope<'_> {
         Ok(self.store().is_index_usable(index, &self.snapshot)? && !may_have_old_format_keys(self, index)?)
     }
 
-    fn uses_format_4_partition_hash(&self) -> bool {
-        Migration::JsonbPartitions.is_pending(self.engine())
+    fn unmigrated_partition_hash(&self) -> Option<&'static str> {
+        use redoubt_plan::partition::{FORMAT_4_HASH_FUNCTION, FORMAT_7_HASH_FUNCTION};
+        if Migration::JsonbPartitions.is_pending(self.engine()) {
+            return Some(FORMAT_4_HASH_FUNCTION);
+        }
+        Migration::NestedDomainPartitions.is_pending(self.engine()).then_some(FORMAT_7_HASH_FUNCTION)
     }
 
     fn sees_detaching_partition(&self, partition: Oid) -> PgResult<bool> {

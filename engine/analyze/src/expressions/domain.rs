@@ -11,7 +11,8 @@ use redoubt_functions::{Attribute, TupleDesc};
 /// The column name that represents VALUE.
 const VALUE_COLUMN_NAME: &str = "value";
 
-/// Builds the one-column pseudo-table that represents VALUE when a domain's constraints are analyzed.
+/// Builds the one-column pseudo-table that represents VALUE when a domain's constraints are analyzed. VALUE has the
+/// collation of the base type, whatever the domain's own is.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
@@ -20,7 +21,8 @@ pub fn domain_value_pseudo_table(
     catalog: &CatalogView<'_>,
 ) -> PgResult<ExpressionTableInfo> {
     let mut attribute = Attribute::new(VALUE_COLUMN_NAME, catalog.base_type(domain.typbasetype, -1)?.0);
-    (attribute.typmod, attribute.collation) = (domain.typtypmod, domain.typcollation);
+    attribute.typmod = domain.typtypmod;
+    attribute.collation = catalog.require_type(domain.typbasetype)?.row.typcollation;
     Ok(ExpressionTableInfo {
         // An empty name, which no condition can refer to.
         name: "".into(),

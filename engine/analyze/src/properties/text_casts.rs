@@ -107,7 +107,7 @@ pub(super) fn has_immutable_io(type_oid: Oid, half: IoCastStep) -> bool {
         ACLITEM | REGPROCEDURE | REGOPER | REGOPERATOR | REGCOLLATION | REGROLE | REGNAMESPACE
         | REGCONFIG | REGDICTIONARY => false,
         XML => half == IoCastStep::Output,
-        UNKNOWN | CSTRING => true,
+        UNKNOWN | CSTRING | OIDVECTOR | INT2VECTOR => true,
         _ => redoubt_functions::builtin_type(type_oid)
             .is_some_and(|info| info.typtype == 'b' && info.category != 'A'),
     }

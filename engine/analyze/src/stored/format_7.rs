@@ -5,14 +5,14 @@ use super::codec::{TreeKind, serialize_tree};
 use super::{serialize_view, wrap_in_envelope};
 use crate::analyzer::Analyzer;
 use crate::expressions::params::Params;
-use crate::query::{ColumnType, Expr, Position, Query, RangeFunction, RteKind, SetOperation};
+use crate::query::{CallForm, ColumnType, Expr, Position, Query, RangeFunction, RteKind, SetOperation};
 use crate::relations::rule::RuleAction;
 use crate::statements::statement::AnalyzeContext;
 use crate::types::collate::CODE_POINT_COLLATIONS;
 use crate::visit;
 use redoubt_catalog::{CatalogView, join_expressions, split_expressions};
 use redoubt_error::PgResult;
-use redoubt_functions::collation::DEFAULT_OID;
+use redoubt_functions::collation::{DEFAULT_OID, INDETERMINATE_COLLATION_OID};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
@@ -35,7 +35,40 @@ pub fn migrate_trees(text: &str, context: AnalyzeContext<'_>) -> PgResult<Option
     Ok((*new != *text).then_some(new))
 }
 
+/// Gives VALUE in a domain's check the collation of the base type, and adds COLLATE where it had another.
+pub fn collate_domain_value(check: &mut Expr, of_base_type: Oid, context: AnalyzeContext<'_>) {
+    context.into_analyzer().collate_value(check, of_base_type);
+}
+
 impl Analyzer<'_> {
+    /// Returns whether the node has changed.
+    fn collate_value(&self, node: &mut Expr, of_base_type: Oid) -> bool {
+        if let Expr::Var(var) = node {
+            let old = std::mem::replace(&mut var.collation, of_base_type);
+            if old != of_base_type {
+                add_collate(node, old);
+            }
+            return old != of_base_type;
+        }
+        // The added COLLATE must not override a collation that used to win over VALUE's.
+        let mut inputs = Vec::new();
+        visit::for_each_child_mut(node, &mut |child| inputs.push(child.clone()));
+        let winner = match node {
+            Expr::Row { .. } | Expr::RowCompare { .. } | Expr::Collate { .. } => 0,
+            _ => self.common_collation(&inputs).unwrap_or(0),
+        };
+        let mut is_changed = false;
+        visit::for_each_child_mut(node, &mut |child| {
+            if self.collate_value(child, of_base_type) {
+                is_changed = true;
+                if ![0, INDETERMINATE_COLLATION_OID].contains(&winner) {
+                    *child = child.clone().with_collation(winner);
+                }
+            }
+        });
+        is_changed
+    }
+
     fn migrate_tree(&mut self, text: &str) -> PgResult<Option<Arc<str>>> {
         let catalog = self.catalog;
         if TreeKind::Expression.strip_header(text).is_some() {
@@ -50,6 +83,7 @@ impl Analyzer<'_> {
                 true
             });
             unify_collations(&mut expr);
+            cast_concatenated_arrays(&mut expr, catalog);
             let is_changed = has_new_cast || expr != old;
             is_changed.then(|| serialize_tree(TreeKind::Expression, &expr, catalog)).transpose()
         } else if TreeKind::Query.strip_header(text).is_some() {
@@ -86,11 +120,39 @@ fn migrate_query(query: &mut Query, catalog: CatalogView<'_>) -> bool {
         }
         visit::rewrite_query(query, 0, &mut |node, _| {
             unify_collations(node);
+            cast_concatenated_arrays(node, catalog);
             false
         });
         unify_set_operation_collations(query);
     });
     *query != old
+}
+
+/// Casts a domain over an array to `text` where `||` joined it to a string. It used to count as a non-array.
+fn cast_concatenated_arrays(node: &mut Expr, catalog: CatalogView<'_>) {
+    const TEXTCAT: Oid = 1258;
+    const TEXTCAT_OPERATOR: Oid = 654;
+    const TEXTANYCAT: Oid = 2003;
+    const ANYTEXTCAT: Oid = 2004;
+    visit::for_each_child_mut(node, &mut |child| cast_concatenated_arrays(child, catalog));
+    let Expr::Call(call) = node else { return };
+    if !matches!(call.proc_oid, TEXTANYCAT | ANYTEXTCAT) {
+        return;
+    }
+    for arg in &mut call.args {
+        let base =
+            catalog.base_type(arg.ty().type_oid, -1).and_then(|(base, _)| catalog.require_type_info(base));
+        if base.is_ok_and(|base| base.is_array()) {
+            let text = ColumnType { type_oid: types::TEXT, typmod: -1, collation: DEFAULT_OID };
+            let ty = text.with_collation(arg.ty().collation);
+            *arg = Expr::CoerceViaIo { arg: Box::new(arg.clone()), ty, explicit: true };
+            call.proc_oid = TEXTCAT;
+            call.arg_types = vec![types::TEXT; 2];
+            if let CallForm::Operator { oid, .. } = &mut call.form {
+                *oid = TEXTCAT_OPERATOR;
+            }
+        }
+    }
 }
 
 /// Adds COLLATE wherever `"C"`, `"POSIX"` and `ucs_basic` meet. They sort alike, and used to count as one collation.

@@ -1,10 +1,10 @@
 //! Comparison of domains over `bpchar` or `oidvector` inside arrays and rows. Trailing spaces are insignificant in
 //! `bpchar`, and array bounds are insignificant in `oidvector`. An element or field carries only the domain's OID, so
-//! recognizing such a domain needs a catalog lookup. Domains over `char(n)` need no special handling, because their
+//! recognizing such a domain needs a catalog lookup. Domains over `char(n)` matter only for hashing, because their
 //! values all have the same length.
 
 use super::ValueOrder;
-use crate::{ArrayValue, Datum, Env, Oid, types};
+use crate::{ArrayValue, Datum, Env, Oid, RecordValue, types};
 use redoubt_error::PgResult;
 use redoubt_version::is_built_in;
 use std::borrow::Cow;
@@ -61,7 +61,56 @@ pub fn normalize_nested_domains<'v>(env: &dyn Env, value: &'v Datum) -> PgResult
         Datum::Record(row) => row.type_oid,
         _ => return Ok(Cow::Borrowed(value)),
     };
-    ValueOrder::by_code_point(type_oid).replace_with_sort_keys(Some(env), value, &|_| Ok(None))
+    let normal =
+        ValueOrder::by_code_point(type_oid).replace_with_sort_keys(Some(env), value, &|_| Ok(None))?;
+    Ok(prefix_vector_lengths(env, 0, &normal)?.map_or(normal, Cow::Owned))
+}
+
+/// Puts its length before the elements of each value of a domain over `oidvector`, because a shorter vector sorts first.
+/// Returns `None` if `value` has no such part.
+fn prefix_vector_lengths(env: &dyn Env, type_oid: Oid, value: &Datum) -> PgResult<Option<Datum>> {
+    match value {
+        Datum::Array(array) if ValueOrder::by_code_point(type_oid).ignores_array_bounds(env, array)? => {
+            let elems =
+                std::iter::once(Datum::Oid(array.elems.len() as Oid)).chain(array.elems.iter().cloned());
+            Ok(Some(Datum::Array(ArrayValue::vector(types::OID, elems.collect()).into())))
+        }
+        Datum::Array(array) if !is_built_in(array.elem_type) => {
+            let mut new = None;
+            for (at, element) in array.elems.iter().enumerate() {
+                if let Some(prefixed) = prefix_vector_lengths(env, array.elem_type, element)? {
+                    new.get_or_insert_with(|| ArrayValue::clone(array)).elems[at] = prefixed;
+                }
+            }
+            Ok(new.map(|array| Datum::Array(array.into())))
+        }
+        Datum::Record(record) => {
+            let mut new = None;
+            for (at, (attr, field)) in record.desc.attrs.iter().zip(&record.fields).enumerate() {
+                if let Some(prefixed) = prefix_vector_lengths(env, attr.type_oid, field)? {
+                    new.get_or_insert_with(|| RecordValue::clone(record)).fields[at] = prefixed;
+                }
+            }
+            Ok(new.map(|record| Datum::Record(record.into())))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Returns the type whose hash function applies to an element or field: the base type, if `type_oid` is a domain over
+/// `bpchar` or `oidvector` and that changes the hash of `value`.
+#[inline]
+pub(crate) fn type_for_hashing(env: &dyn Env, mut type_oid: Oid, value: &Datum) -> PgResult<Oid> {
+    let may_differ = !is_built_in(type_oid)
+        && match value {
+            Datum::Text(text) => text.ends_with(' '),
+            Datum::Array(array) => array.elem_type == types::OID,
+            _ => false,
+        };
+    while may_differ && let Some(domain) = env.type_info(type_oid)?.filter(|info| info.typtype == 'd') {
+        type_oid = domain.basetype;
+    }
+    Ok(type_oid)
 }
 
 fn is_bpchar_or_oidvector_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {

@@ -15,9 +15,9 @@ pub trait PlannerHost {
     /// Fails if a page cannot be read.
     fn sees_detaching_partition(&self, partition: Oid) -> PgResult<bool>;
 
-    /// Whether hash-partitioned tables still hash `jsonb` as version 4 of the on-disk data format did. They do until
-    /// the migration from that version has run.
-    fn uses_format_4_partition_hash(&self) -> bool;
+    /// Returns the hash function of an older on-disk data format, if hash-partitioned tables still use it. They do until
+    /// the migration from that format has run.
+    fn unmigrated_partition_hash(&self) -> Option<&'static str>;
 
     /// Returns the session's cache of catalog information for the planner.
     fn cache(&self) -> std::cell::Ref<'_, PlannerCache>;

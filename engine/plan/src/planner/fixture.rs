@@ -95,8 +95,8 @@ impl PlannerHost for StoragelessHost {
         Ok(true)
     }
 
-    fn uses_format_4_partition_hash(&self) -> bool {
-        false
+    fn unmigrated_partition_hash(&self) -> Option<&'static str> {
+        None
     }
 
     fn cache(&self) -> Ref<'_, PlannerCache> {

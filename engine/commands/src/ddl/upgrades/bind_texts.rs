@@ -241,10 +241,15 @@ impl DefinitionBinder<'_> {
                 row.conbin.as_deref(),
                 |text| {
                     let stored = match row.conrelid {
-                        0 => text.bind_expressions(Some(&domain_value_pseudo_table(
-                            &catalog.require_type(row.contypid)?.row,
-                            &catalog,
-                        )?))?,
+                        0 => {
+                            // In these formats, VALUE had the domain's collation.
+                            let domain = catalog.require_type(row.contypid)?;
+                            let mut shape = domain_value_pseudo_table(&domain.row, &catalog)?;
+                            let mut value = shape.desc.attrs[0].clone();
+                            value.collation = domain.row.typcollation;
+                            shape.desc = redoubt_functions::TupleDesc::new(vec![value]);
+                            text.bind_expressions(Some(&shape))?
+                        }
                         table => text.bind_for_table(table)?,
                     };
                     text.write_catalog_column("conbin", stored)

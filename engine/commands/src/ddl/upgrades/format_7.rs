@@ -22,7 +22,13 @@ use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 pub(super) fn migrate_definitions(tx: Transaction<'_>) -> PgResult<()> {
-    for step in [migrate_trees, cast_values_of_enum_domains, reset_storage_of_plain_types, migrate_settings] {
+    for step in [
+        migrate_trees,
+        cast_values_of_enum_domains,
+        collate_values_of_domains,
+        reset_storage_of_plain_types,
+        migrate_settings,
+    ] {
         step(&StatementScope::current(tx)?)?;
     }
     Ok(())
@@ -118,6 +124,31 @@ fn cast_values_of_enum_domains(scope: &StatementScope<'_>) -> PgResult<()> {
             }
             true
         });
+        let new = expression_to_stored(scope, &check)?;
+        Ddl::new(scope.store(), &scope.search_path)
+            .change_constraint(row.oid, |row| row.conbin = Some(new))?;
+    }
+    Ok(())
+}
+
+/// Adds COLLATE to VALUE in the checks of a domain that has a collation of its own, which VALUE used to have.
+fn collate_values_of_domains(scope: &StatementScope<'_>) -> PgResult<()> {
+    let catalog = scope.catalog();
+    for row in catalog.scan::<PgConstraint>()?.iter().filter(|row| row.contypid != 0) {
+        let domain = catalog.require_type(row.contypid)?;
+        let shape = domain_value_pseudo_table(&domain.row, &catalog)?;
+        let of_base_type = shape.desc.attrs[0].collation;
+        let Some(text) = row.conbin.as_deref().filter(|text| redoubt_sql::is_stored_tree(text)) else {
+            continue;
+        };
+        if is_built_in(row.contypid) || of_base_type == domain.row.typcollation {
+            continue;
+        }
+        let mut check = read_standalone_expression(scope, text, Some(&shape))?;
+        with_analyze_context(scope, |context| {
+            stored::collate_domain_value(&mut check, of_base_type, context);
+            Ok(())
+        })?;
         let new = expression_to_stored(scope, &check)?;
         Ddl::new(scope.store(), &scope.search_path)
             .change_constraint(row.oid, |row| row.conbin = Some(new))?;

@@ -7,9 +7,9 @@ use redoubt_catalog::{HASH, RelKind, index_oids};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};
 use redoubt_plan::CatalogReader;
-use redoubt_plan::partition::{FORMAT_4_HASH_FUNCTION, JSONB_HASH_FUNCTIONS};
+use redoubt_plan::partition::{FORMAT_4_HASH_FUNCTION, FORMAT_7_HASH_FUNCTION, JSONB_HASH_FUNCTIONS};
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
-use redoubt_statement::older_formats::{Migration, type_contains};
+use redoubt_statement::older_formats::{Migration, nests_domain_with_old_hash, type_contains};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::stored_text::read_view_query;
@@ -17,8 +17,25 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{FIRST_NORMAL_OID, is_built_in};
 
-/// The name of the schema for the operator classes that use the `jsonb` hash function of storage format 4.
-const FORMAT_4_SCHEMA: &str = "redoubt_format_4";
+/// A hash function of an older storage format, which the tables that were partitioned by it keep.
+struct OldHash {
+    /// The schema for its operator classes.
+    schema: &'static str,
+    function: &'static str,
+    /// Whether it hashes values of a type differently from today's function.
+    differs_for: fn(&StatementScope<'_>, Oid) -> PgResult<bool>,
+}
+
+const FORMAT_4_HASH: OldHash = OldHash {
+    schema: "redoubt_format_4",
+    function: FORMAT_4_HASH_FUNCTION,
+    differs_for: |scope, whole| type_contains(scope, whole, types::JSONB),
+};
+const FORMAT_7_HASH: OldHash = OldHash {
+    schema: "redoubt_format_7",
+    function: FORMAT_7_HASH_FUNCTION,
+    differs_for: nests_domain_with_old_hash,
+};
 
 /// Applies a migration's catalog changes and returns whether they are complete.
 ///
@@ -28,7 +45,8 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
     match migration {
         Migration::AnalyzeStoredDefinitions => crate::ddl::bind_sql_definitions(tx, FIRST_NORMAL_OID),
         Migration::RejectedDefinitions => super::format_7::migrate_definitions(tx).map(|()| true),
-        Migration::JsonbPartitions => preserve_jsonb_partition_hashes(tx).map(|()| true),
+        Migration::JsonbPartitions => preserve_partition_hashes(tx, &FORMAT_4_HASH).map(|()| true),
+        Migration::NestedDomainPartitions => preserve_partition_hashes(tx, &FORMAT_7_HASH).map(|()| true),
         Migration::ViewColumnOrigins => record_view_column_origins(tx).map(|()| true),
         Migration::ToastIndexes => {
             let scope = StatementScope::current(tx)?;
@@ -39,7 +57,7 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
             redoubt_catalog::upgrade_text_search_version(StatementScope::current(tx)?.store(), false)
                 .map(|()| true)
         }
-        Migration::JsonbHashes | Migration::OidvectorKeys => Ok(true),
+        Migration::JsonbHashes | Migration::OidvectorKeys | Migration::NestedDomainKeys => Ok(true),
     }
 }
 
@@ -120,29 +138,29 @@ fn record_view_column_origins(tx: Transaction<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// Gives hash partition keys on `jsonb` an operator class that uses the old hash function; dumps preserve that class.
+/// Gives hash partition keys whose hash has changed an operator class with the old function; dumps preserve that class.
 /// Rows are not rehashed and moved, because their new partition might not exist or might reject them.
-fn preserve_jsonb_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
+fn preserve_partition_hashes(tx: Transaction<'_>, old: &OldHash) -> PgResult<()> {
     let tables = StatementScope::current(tx)?.catalog().scan::<PgPartitionedTable>()?;
     tables
         .iter()
         .filter(|table| table.partstrat == 'h')
-        .try_for_each(|table| preserve_jsonb_partition_hash(tx, table.partrelid))
+        .try_for_each(|table| preserve_partition_hash(tx, table.partrelid, old))
 }
 
 /// Gives a new hash-partitioned table the `jsonb` hash function of storage format 4, if it is being restored from an
 /// older dump. A dump loads each partition by name, so rows must be routed as in the original table.
 pub(crate) fn apply_legacy_jsonb_hash_if_restoring(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if tx.settings.bool(Parameter::Format4Partitions) {
-        preserve_jsonb_partition_hash(tx, table)
+        preserve_partition_hash(tx, table, &FORMAT_4_HASH)
     } else {
         Ok(())
     }
 }
 
-fn preserve_jsonb_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    for (at, class_type) in columns_hashing_jsonb(tx, table)? {
-        let kept = format_4_hash_opclass(tx, class_type)?;
+fn preserve_partition_hash(tx: Transaction<'_>, table: Oid, old: &OldHash) -> PgResult<()> {
+    for (at, class_type) in columns_with_changed_hash(tx, table, old)? {
+        let kept = old_hash_opclass(tx, class_type, old)?;
         let scope = StatementScope::current(tx)?;
         let ddl = Ddl::new(scope.store(), &scope.search_path);
         ddl.update_by_oid::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
@@ -157,9 +175,9 @@ fn preserve_jsonb_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()
     Ok(())
 }
 
-/// Returns the partition key columns that hash `jsonb`: each one's position in the key and its operator class's input
+/// Returns the partition key columns whose hash has changed: each one's position in the key and its operator class's input
 /// type.
-fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize, Oid)>> {
+fn columns_with_changed_hash(tx: Transaction<'_>, table: Oid, old: &OldHash) -> PgResult<Vec<(usize, Oid)>> {
     let scope = StatementScope::current(tx)?;
     let (catalog, env, mut found) = (scope.catalog(), scope.env(), Vec::new());
     let facts = CatalogReader { view: catalog, env: &env, search_path: &scope.search_path, host: &scope };
@@ -171,7 +189,7 @@ fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize
         )? && catalog
             .proc_by_oid(function)?
             .is_some_and(|row| JSONB_HASH_FUNCTIONS.contains(&&*row.prosrc))
-            && type_contains(&scope, column.type_oid, types::JSONB)?
+            && (old.differs_for)(&scope, column.type_oid)?
         {
             found.push((at, column.opclass_input_type));
         }
@@ -179,19 +197,20 @@ fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize
     Ok(found)
 }
 
-/// Returns a hash operator class that hashes `jsonb` as storage format 4 did. There is one such class for `jsonb`
-/// itself, and one each for arrays, records and ranges. Each is created on first use.
-fn format_4_hash_opclass(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
+/// Returns a hash operator class with an old hash function. There is one such class each for `jsonb`, arrays,
+/// records and ranges. Each is created on first use.
+fn old_hash_opclass(tx: Transaction<'_>, class_type: Oid, old: &OldHash) -> PgResult<Oid> {
+    let OldHash { schema: schema_name, function: symbol, .. } = *old;
     let scope = StatementScope::current(tx)?;
-    let schema = match scope.catalog().namespace_by_name(FORMAT_4_SCHEMA)? {
+    let schema = match scope.catalog().namespace_by_name(schema_name)? {
         Some(found) if scope.catalog().is_superuser(found.nspowner)? => found.oid,
         _ => Ddl::new(scope.store(), &scope.search_path).create_schema(
-            FORMAT_4_SCHEMA,
+            schema_name,
             tx.session_info.user_oid(),
             false,
         )?,
     };
-    let unknown = || PgError::internal(format!("type {class_type} has no hash of format 4"));
+    let unknown = || PgError::internal(format!("type {class_type} has no hash of an older format"));
     let name = &redoubt_functions::builtin_type(class_type).ok_or_else(unknown)?.name;
     let class_name = format!("{name}_ops");
     let find = || -> PgResult<Option<Oid>> {
@@ -204,10 +223,10 @@ fn format_4_hash_opclass(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> 
     if let Some(found) = find()? {
         return Ok(found);
     }
-    let function = format!("{FORMAT_4_SCHEMA}.hash(pg_catalog.{name}, bigint)");
+    let function = format!("{schema_name}.hash(pg_catalog.{name}, bigint)");
     let script = format!(
-        "CREATE FUNCTION {function} RETURNS bigint LANGUAGE internal IMMUTABLE STRICT PARALLEL SAFE AS '{FORMAT_4_HASH_FUNCTION}';
-         CREATE OPERATOR CLASS {FORMAT_4_SCHEMA}.{class_name} FOR TYPE pg_catalog.{name} USING hash
+        "CREATE FUNCTION {function} RETURNS bigint LANGUAGE internal IMMUTABLE STRICT PARALLEL SAFE AS '{symbol}';
+         CREATE OPERATOR CLASS {schema_name}.{class_name} FOR TYPE pg_catalog.{name} USING hash
              AS OPERATOR 1 pg_catalog.=, FUNCTION 2 {function}"
     );
     // Run the statements directly, because going through the session would fire event triggers.

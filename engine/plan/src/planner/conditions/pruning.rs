@@ -345,7 +345,7 @@ impl<'f, 'c> PruningTestFinder<'f, 'c> {
                     if is_member
                         && (proc_oid < FIRST_UNPINNED_OID
                             || ctx.catalog.proc(proc_oid)?.is_some_and(|proc| {
-                                &*proc.prosrc == crate::partition::FORMAT_4_HASH_FUNCTION
+                                crate::partition::OLD_HASH_FUNCTIONS.contains(&&*proc.prosrc)
                             })) =>
                 {
                     (EQUAL_STRATEGY, function, [own_type, INT8])

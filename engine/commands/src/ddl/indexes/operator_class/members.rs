@@ -9,7 +9,7 @@ use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgProc};
 use redoubt_catalog::{BLOOM, BRIN, BTREE, GIN, GIST, HASH, IndexMethod, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
-use redoubt_plan::partition::FORMAT_4_HASH_FUNCTION;
+use redoubt_plan::partition::OLD_HASH_FUNCTIONS;
 use redoubt_sql::tree::{FamilyMember, ObjectName, ObjectRef, ObjectType, OpName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::is_built_in;
@@ -227,7 +227,9 @@ impl OperatorFamily<'_, '_> {
     fn is_required_by_class(&self, class: &PgOpclass, slot: FamilyMemberKey, object: Oid) -> PgResult<bool> {
         let is_own_type = slot.operand_types == [class.opcintype; 2];
         Ok(match (IndexMethod::implementation_oid(self.method.oid), slot.is_operator) {
-            (HASH, false) if slot.number == 2 => &*self.find_proc(object)?.prosrc == FORMAT_4_HASH_FUNCTION,
+            (HASH, false) if slot.number == 2 => {
+                OLD_HASH_FUNCTIONS.contains(&&*self.find_proc(object)?.prosrc)
+            }
             (BTREE | HASH, is_operator) => is_own_type && (is_operator || slot.number == 1),
             (GIST | GIN | SPGIST, true) => false,
             (GIST, false) => matches!(slot.number, 1 | 2 | 5..=7),
