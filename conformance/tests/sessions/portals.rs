@@ -217,3 +217,39 @@ fn deferred_checks_survive_reindex() {
     assert_eq!(query_summary(client, "BEGIN; INSERT INTO t VALUES (1, 2); REINDEX TABLE t"), "");
     assert_eq!(query_summary(client, "COMMIT"), "23503");
 }
+
+#[test]
+fn sql_statements_find_every_named_portal() {
+    check(
+        "named",
+        &[
+            (
+                "bind p UPDATE t SET n = -n RETURNING n | SELECT name FROM pg_cursors | FETCH p | MOVE p | execute p 0",
+                "p -1 -3",
+            ),
+            (
+                "bind p DELETE FROM t RETURNING id | execute p 1 | FETCH ABSOLUTE 3 FROM p | SELECT count(*) FROM t",
+                "1 s 3 0",
+            ),
+            ("bind p DELETE FROM t RETURNING id | execute p 0 | FETCH p | SELECT 7", "1 2 3 7"),
+            ("bind p SHOW enable_seqscan | FETCH p | execute p 0", "off"),
+            ("bind p SHOW enable_seqscan | execute p 0 | execute p 0 | FETCH p", "off"),
+            (
+                "PREPARE q AS SELECT id FROM t | bind p EXECUTE q | execute p 1 | MOVE ALL p | execute p 0 | DEALLOCATE q",
+                "1 s",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn a_pipeline_is_a_transaction_block_only_on_18() {
+    for (version, expected) in [("15", "1 25P01"), ("18", "1")] {
+        let server = start(&format!("pipeline-block-{version}"), &["--postgres-version", version]);
+        let client = &mut RawClient::open_session(server.port);
+        let steps = ["SELECT 1", "DECLARE c CURSOR FOR SELECT"]
+            .map(|sql| [encode_bind("", sql), encode_execute("", 0)].concat());
+        client.send_bytes(&[steps.concat(), encode_message(b'S', b"")].concat());
+        assert_eq!(response_summary(&client.read_until_ready()), expected);
+    }
+}

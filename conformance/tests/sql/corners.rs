@@ -8,15 +8,6 @@ fn run_on_new_server(sql: &str) -> String {
 }
 
 #[test]
-fn select_into_assigns_a_whole_row_of_the_variables_type() {
-    let sql = "CREATE TABLE notes AS SELECT 'first' AS body, 1 AS rank;
-               CREATE FUNCTION f() RETURNS notes LANGUAGE plpgsql
-                   AS 'DECLARE n notes; BEGIN SELECT t INTO n FROM notes t; RETURN n; END';
-               SELECT * FROM f()";
-    assert_eq!(run_on_new_server(sql), "first|1");
-}
-
-#[test]
 fn an_index_finds_an_oidvector_without_dimensions() {
     let sql =
         "CREATE TABLE t (k oidvector PRIMARY KEY); INSERT INTO t VALUES (trim_array('1'::oidvector, 1));

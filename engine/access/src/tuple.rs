@@ -78,6 +78,8 @@ pub(crate) mod mask {
     /// The transaction that created this version had locked the row's previous version. This only affects the system
     /// column `xmax`.
     pub(crate) const PRIOR_VERSION_LOCKED_BY_UPDATER: u16 = 64;
+    /// Every snapshot sees the insertion of this version. The stored `xmin` serves only the system column.
+    pub(crate) const FROZEN: u16 = 128;
 }
 
 /// A row version in memory.
@@ -97,9 +99,15 @@ impl<'a> TupleRef<'a> {
         self.0
     }
 
-    /// Returns the transaction that inserted this version.
+    /// Returns the transaction that inserted this version, or [`Xid::FROZEN`] if every snapshot sees that.
     #[inline]
     pub fn xmin(self) -> Xid {
+        if self.has_flag(mask::FROZEN) { Xid::FROZEN } else { self.reported_xmin() }
+    }
+
+    /// Returns the value of the system column `xmin`, which names the inserting transaction even for a frozen row.
+    #[inline]
+    pub fn reported_xmin(self) -> Xid {
         Xid::new(u64_at(self.0, 0))
     }
 
@@ -274,7 +282,7 @@ pub(crate) fn copy_header(from: TupleRef<'_>, tuple: &mut [u8]) {
 pub(crate) fn detach_from_update_chain(tuple: &mut [u8]) {
     tuple[CTID_OFFSET..INFOMASK_OFFSET].fill(0);
     let ended = if u64_at(tuple, XMAX_OFFSET.into()) == 0 { 0 } else { mask::KEYS_UPDATED };
-    let infomask = u16_at(tuple, INFOMASK_OFFSET) & (mask::UPDATED | mask::COMBO_CID) | ended;
+    let infomask = u16_at(tuple, INFOMASK_OFFSET) & (mask::UPDATED | mask::COMBO_CID | mask::FROZEN) | ended;
     tuple[INFOMASK_OFFSET..INFOMASK_OFFSET + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 

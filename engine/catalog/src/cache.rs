@@ -84,6 +84,9 @@ pub enum LookupKind {
     /// A pseudo-key that represents all objects in the shared catalogs that cached plans do not track individually. It
     /// is never looked up, only invalidated.
     UntrackedSharedObjects,
+    /// A pseudo-key that represents the labels of all enums, which are not part of
+    /// [`LookupKind::AllUntrackedObjects`]. It is never looked up, only invalidated.
+    AllEnumLabels,
 }
 
 impl LookupKind {

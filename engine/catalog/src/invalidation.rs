@@ -23,6 +23,8 @@ pub fn keys_of_row(catalog: Oid, row: &[Datum]) -> PgResult<Vec<Key>> {
         keys.add_oid(
             if other.is_shared() {
                 LookupKind::UntrackedSharedObjects
+            } else if other == LookupKind::EnumByType {
+                LookupKind::AllEnumLabels
             } else {
                 LookupKind::AllUntrackedObjects
             },

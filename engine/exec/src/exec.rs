@@ -6,6 +6,7 @@ use crate::instrument::Instrumentation;
 use crate::interpret::ArrayCache;
 use crate::lazy_detoast::ToastSources;
 use crate::node::PlanState;
+use crate::nodes::append::InitialPruning;
 use crate::recheck::RecheckRows;
 use crate::referential::EventQueue;
 use crate::runtime_state::RuntimeState;
@@ -64,6 +65,7 @@ pub(crate) struct Exec<'a> {
     /// In a foreign key action, the snapshot to which every changed row must be visible.
     pub crosscheck_snapshot: Option<Arc<Snapshot>>,
     pub toast_sources: ToastSources,
+    pub initial_pruning: InitialPruning,
 }
 
 impl<'a> Exec<'a> {
@@ -81,6 +83,7 @@ impl<'a> Exec<'a> {
             instrumentation,
             crosscheck_snapshot,
             toast_sources,
+            initial_pruning,
         } = runtime;
         Exec {
             plan,
@@ -101,6 +104,7 @@ impl<'a> Exec<'a> {
             instrumentation,
             crosscheck_snapshot,
             toast_sources,
+            initial_pruning,
         }
     }
 
@@ -118,6 +122,7 @@ impl<'a> Exec<'a> {
             instrumentation,
             crosscheck_snapshot,
             toast_sources,
+            initial_pruning,
             ..
         } = self;
         RuntimeState {
@@ -132,6 +137,7 @@ impl<'a> Exec<'a> {
             instrumentation,
             crosscheck_snapshot,
             toast_sources,
+            initial_pruning,
         }
     }
 
@@ -144,6 +150,9 @@ impl<'a> Exec<'a> {
     ) -> PgResult<u64> {
         let first = self.plan.first_column_slot.index();
         let end = first + self.plan.columns.len();
+        if self.initial_pruning.is_none() {
+            self.prune_initially()?;
+        }
         for rows in 0..limit {
             if !root.next(self)? {
                 self.finish_ctes()?;

@@ -4,6 +4,7 @@ use crate::cte::CteState;
 use crate::instrument::Instrumentation;
 use crate::interpret::ArrayCache;
 use crate::lazy_detoast::ToastSources;
+use crate::nodes::append::InitialPruning;
 use crate::referential::EventQueue;
 use crate::spill::tuple_store::TupleStore;
 use crate::subplan::SubPlanState;
@@ -33,6 +34,7 @@ pub(crate) struct RuntimeState {
     /// In a foreign key action, the snapshot to which every changed row must be visible.
     pub crosscheck_snapshot: Option<Arc<Snapshot>>,
     pub toast_sources: ToastSources,
+    pub initial_pruning: InitialPruning,
 }
 
 impl RuntimeState {
@@ -50,7 +52,9 @@ impl RuntimeState {
             instrumentation,
             crosscheck_snapshot,
             toast_sources,
+            initial_pruning,
         } = self;
+        *initial_pruning = None;
         for (slot, first) in frame.iter_mut().zip(&plan.initial_frame_values) {
             if first.is_null() { slot.set(Datum::Null) } else { slot.set_to_clone(first) }
         }

@@ -251,7 +251,7 @@ pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: MaybeToaste
     match attno {
         -1 => Datum::Tid(TidValue { block: tid.block, slot: tid.slot }),
         // The xid type has 32 bits, so clients see the low half, without the epoch.
-        -2 => Datum::Oid(stamps.xmin.get() as u32),
+        -2 => Datum::Oid(tuple.reported_xmin().low_32_bits()),
         // Show the stored value, whether it is cmin, cmax or a combo command ID, as PostgreSQL does.
         -3 | -5 => Datum::Oid(stamps.command.number),
         XMAX_ATTNO => Datum::Oid(tuple.reported_xmax().low_32_bits()),

@@ -7,6 +7,7 @@
 pub(crate) mod current_of;
 mod declaration;
 mod errors;
+pub(crate) mod from_portal;
 mod in_routines;
 mod row_store;
 pub(crate) mod view;
@@ -21,7 +22,6 @@ use redoubt_functions::{Datum, Env};
 use redoubt_plan::Plan;
 use redoubt_routines::caller::{CursorQuery, RowSink};
 use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
-use redoubt_statement::block::BlockState;
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::pipeline::PlanOptions;
@@ -96,7 +96,7 @@ impl Session {
         let planned = self.plan_cursor(declare, &bound.to_analyzer_params())?;
         if !declare.hold
             && self.state.modes.call_depth.get() == 0
-            && !matches!(self.transaction_block.state(), BlockState::InProgress | BlockState::Implicit)
+            && !self.transaction_block.is_inside_block()
         {
             let message = "DECLARE CURSOR can only be used in transaction blocks";
             return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
@@ -189,6 +189,7 @@ impl Session {
     /// Runs `f` on a cursor, which is removed from the session's table during the call. An error marks the cursor as
     /// failed.
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
+        self.convert_portal_to_cursor(name)?;
         let found = self.cursors.borrow_mut().remove(name);
         let mut cursor = found.ok_or_else(|| cursor_not_found_error(name))?;
         self.running_cursor_rows.borrow_mut().push(cursor.view_row(name));
@@ -242,37 +243,10 @@ impl Session {
         cursor.fetch(self, direction, &mut |row, env| client.data_row(columns, row, env))
     }
 
-    /// Handles Bind of a query to a named portal, which becomes a cursor. `columns` have the formats in which Execute
-    /// sends rows.
-    pub(crate) fn bind_cursor(
-        &self,
-        name: &str,
-        planned: PlannedStatement,
-        params: Vec<Datum>,
-        columns: Arc<[OutputColumn]>,
-        text: &str,
-    ) -> PgResult<()> {
-        let cursor = Cursor {
-            columns,
-            ..self.new_cursor(CursorQuery::Planned(planned), params, ScrollMethod::Never, text)?
-        };
-        self.cursors.borrow_mut().insert(name.to_string(), cursor);
-        Ok(())
-    }
-
-    /// Handles Execute on a cursor: sends up to `limit` rows and returns how many were sent.
-    pub(crate) fn execute_cursor(&self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<u64> {
-        let direction = FetchDirection::Forward(limit.try_into().unwrap_or(i64::MAX));
-        self.with_cursor(name, |cursor| {
-            if let Some(plan) = cursor.plan() {
-                self.count_planning_time(plan);
-            }
-            self.send_cursor_rows(cursor, direction, &cursor.columns.clone(), client)
-        })
-    }
-
     /// The columns that FETCH returns.
     pub(crate) fn fetch_result_columns(&self, fetch: &Fetch) -> Option<Arc<[OutputColumn]>> {
+        // The FETCH itself reports any error.
+        self.convert_portal_to_cursor(fetch.cursor.as_str()).ok()?;
         let cursors = self.cursors.borrow();
         cursors
             .get(fetch.cursor.as_str())

@@ -59,10 +59,9 @@ impl Session {
             session.save_portals_before_statement()?;
             match portal.as_deref_mut() {
                 Some(Portal { held_rows: Some(held), .. }) => held.send(session, limit, client),
-                Some(portal) if !can_execute_portal(portal) => session
-                    .transaction_block
-                    .check_not_failed()
-                    .and_then(|()| Err(portal_cannot_run_error(name))),
+                Some(portal) if !can_execute_portal(portal) => {
+                    session.execute_spent_portal(name, portal, client)
+                }
                 Some(portal) => session.run_portal(portal, limit, client),
                 None => session.run_cursor(name, &text, limit, client),
             }
@@ -82,6 +81,21 @@ impl Session {
             }
         }
         self.finish_extended_command(result, &text, client)
+    }
+
+    /// Handles Execute of a portal that has failed or finished. A utility statement that returns rows has no more.
+    fn execute_spent_portal(&mut self, name: &str, portal: &Portal, client: &mut dyn Client) -> PgResult<()> {
+        self.transaction_block.check_not_failed()?;
+        match portal.prepared.utility.as_ref().map(|own| &own.kind) {
+            Some(StatementKind::Utility(utility))
+                if portal.state == PortalState::Finished
+                    && self.result_columns(&portal.prepared)?.is_some() =>
+            {
+                self.complete_command(&crate::cursor::from_portal::utility_tag(utility, 0), client);
+                Ok(())
+            }
+            _ => Err(portal_cannot_run_error(name)),
+        }
     }
 
     /// Whether a portal's own statement has ended the transaction or subtransaction that the portal belongs to.
@@ -109,6 +123,10 @@ impl Session {
         let Some(statement @ Statement { kind: StatementKind::Utility(utility), .. }) =
             portal.prepared.utility.as_deref()
         else {
+            // The portal lasts as long as the transaction.
+            if !self.is_in_failed_block() {
+                self.tx().ensure_transaction()?;
+            }
             client.empty_query();
             return Ok(());
         };
@@ -186,6 +204,7 @@ impl Session {
             statement.run_dml_to_completion(&scope)?;
         }
         let rows = statement.send_rows(&scope, &portal.columns, limit, client)?;
+        portal.sent_row_count += rows;
         audit.finish(rows.max(statement.execution().rows_processed()));
         let Some(statement) = portal.statement.take_if(|_| rows < limit) else {
             self.tx().txn().advance_command()?;

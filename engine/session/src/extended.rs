@@ -141,6 +141,9 @@ impl Session {
             return Err(PgError::new(code::SYNTAX_ERROR, message));
         }
         let statement = statements.pop();
+        if self.is_in_failed_block() && !statement.as_ref().is_none_or(may_end_failed_block) {
+            self.transaction_block.check_not_failed()?;
+        }
         statement
             .iter()
             .flat_map(|statement| &statement.notices)
@@ -162,9 +165,11 @@ impl Session {
     /// plan is no longer valid.
     fn reuse_unnamed_statement(&self, text: &str, types: &[Oid]) -> PgResult<bool> {
         let known = self.unnamed_statement_cache.borrow_mut().get_mut(text).cloned();
-        let Some(known) = known.filter(|known| known.declared_types == types) else { return Ok(false) };
+        let Some(known) = known.filter(|known| known.declared_types == types && !self.is_in_failed_block())
+        else {
+            return Ok(false);
+        };
         if known.plannable_tree.is_some() {
-            self.transaction_block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let is_good = match &*known.cached_plan.lock() {
                 Some(cached) if cached.planned.constants_evaluated_at_us.is_some() => false,
@@ -336,6 +341,8 @@ impl Session {
             params: self.portals.take_spare_params(),
             savepoint_level: self.transaction_block.savepoint_depth(),
             state: PortalState::Bound,
+            bound_at_us: self.info.statement_timestamp_us,
+            sent_row_count: 0,
             snapshot: None,
             table_definitions_at_bind: None,
             statement: None,

@@ -10,9 +10,9 @@ use redoubt_statement::scope::StatementScope;
 
 pub(crate) struct BufferedResultRows {
     columns: Vec<OutputColumn>,
-    rows: TupleStore,
+    pub(crate) rows: TupleStore,
     /// The number of rows already sent.
-    sent_row_count: usize,
+    pub(crate) sent_row_count: usize,
     command_tag: String,
 }
 

@@ -141,7 +141,10 @@ impl Session {
         self.tx().txn().advance_command()?;
         match rows == limit {
             true => client.portal_suspended(),
-            false => self.complete_command(&format!("SELECT {rows}"), client),
+            false => {
+                let tag = self.with_cursor_for_portal(name, |cursor| cursor.execute_tag(rows))?;
+                self.complete_command(&tag, client);
+            }
         }
         Ok(())
     }

@@ -25,6 +25,9 @@ pub(crate) struct Portal {
     /// portal.
     pub(crate) savepoint_level: usize,
     pub(crate) state: PortalState,
+    pub(crate) bound_at_us: i64,
+    /// The number of rows that the plan has returned.
+    pub(crate) sent_row_count: u64,
     /// The snapshot taken at Bind. After the first Execute, the snapshot that the statement runs with.
     pub(crate) snapshot: Option<Snapshot>,
     /// The definitions that the statement's tables had at Bind. Set only if another statement has run between the Bind
@@ -116,6 +119,16 @@ impl Portals {
     pub(crate) fn take(&mut self, name: &str) -> Option<Box<Portal>> {
         let all = self.0.get_mut();
         if name.is_empty() { all.unnamed.take() } else { all.named.remove(name) }
+    }
+
+    /// Removes and returns a named portal while another statement runs.
+    pub(crate) fn take_named(&self, name: &str) -> Option<Box<Portal>> {
+        self.0.borrow_mut().named.remove(name)
+    }
+
+    /// Returns the results of `describe` for all named portals.
+    pub(crate) fn describe_named<T>(&self, describe: impl Fn(&str, &Portal) -> T) -> Vec<T> {
+        self.0.borrow().named.iter().map(|(name, portal)| describe(name, portal)).collect()
     }
 
     /// Closes a portal, and returns whether it existed.

@@ -124,7 +124,7 @@ impl Session {
         }
         error.hint(
             "If the dumped database sorted text differently, create this one with redoubt.collation_version set to \
-             icu4x-2.4 (Redoubt 0.5.0 or earlier) or glibc-2.26 (Amazon RDS and Aurora).",
+             glibc-2.28 (Redoubt 0.6.0), icu4x-2.4 (0.5.0 or earlier) or glibc-2.26-r2 (Amazon RDS and Aurora).",
         )
     }
 
@@ -139,7 +139,7 @@ impl Session {
             && let Some(tag) = self.run_from_cache(text, client)?
         {
             self.record_statement_statistics(began, text, &tag);
-            self.commit_implicit_transaction()?;
+            self.end_simple_statement(true)?;
             self.complete_command(&tag, client);
             return Ok(());
         }
@@ -175,9 +175,7 @@ impl Session {
                 if several && began.is_some() { text_with_comments(text, &statements, index) } else { text };
             self.count_parsed_statement(began, statement, counted, &tag);
             // Outside a transaction block, commit before reporting that the last statement succeeded.
-            if index == last || !several {
-                self.commit_implicit_transaction()?;
-            }
+            self.end_simple_statement(index == last)?;
             self.complete_command(&tag, client);
             // Each statement has its own timeout.
             self.stop_statement_timer();
@@ -261,7 +259,17 @@ impl Session {
         };
         audit.finish_with_tag(&tag);
         self.tx().txn().advance_command()?;
+        let command = scope.snapshot.command();
+        let ran_no_other_command = self.tx().txn().command().get() == command.get() + 1;
+        self.state.triggers.unfinished_command.set(ran_no_other_command.then_some(command));
         Ok(tag)
+    }
+
+    /// Ends a statement of a simple query, and with `is_last` its implicit transaction.
+    fn end_simple_statement(&mut self, is_last: bool) -> PgResult<()> {
+        let result = if is_last { self.commit_implicit_transaction() } else { Ok(()) };
+        self.state.triggers.unfinished_command.set(None);
+        result
     }
 
     /// Runs one statement of `text` and returns its command tag. `own` is the text of this statement alone.

@@ -136,6 +136,12 @@ impl TransactionBlock {
         self.state != BlockState::Idle && !(self.state == BlockState::Implicit && self.is_pipeline)
     }
 
+    /// Whether a statement such as DECLARE, which needs a transaction block, is inside one.
+    pub fn is_inside_block(&self) -> bool {
+        self.is_client_transaction()
+            || self.state == BlockState::Implicit && redoubt_version::Behavior::PipelineIsBlock.is_enabled()
+    }
+
     /// Returns whether, since the last call, a statement has run that cannot be part of a longer transaction and so
     /// must be committed at once. Clears that record.
     pub fn take_needs_commit(&self) -> bool {

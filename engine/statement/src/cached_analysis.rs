@@ -5,7 +5,7 @@
 //!
 //! An evicted tree is rebuilt exactly as it was: with the original format settings, and without checking USAGE on its
 //! schemas. A tree is not evicted if rebuilding could give a different result, because its analysis read the current
-//! time or another setting, or checked a domain constraint.
+//! time, another setting or an enum's label, or checked a domain constraint.
 
 use crate::env::{RelationLocking, StatementEnv};
 use crate::pipeline::AnalyzedQuery;
@@ -225,7 +225,7 @@ impl CachedAnalysis {
         let AnalyzedQuery { query, param_types, has_relative_times: is_dated } = result?;
         let is_repeatable = !is_dated && !has_read_session;
         let analyzed = AnalyzedStatement {
-            catalog_dependencies: recording.finish(),
+            catalog_dependencies: recording.finish().map(CatalogDependencies::without_enum_labels),
             search_path: scope.search_path.clone(),
             is_replication_role_replica: is_replication_role_replica(scope),
             role: scope.session_info().user_oid(),

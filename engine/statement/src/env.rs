@@ -152,6 +152,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
+        self.tx.state.modes.session_reads.record();
         let found =
             self.look_up_with_latest_catalog_fallback(|catalog| catalog.enum_by_label(type_oid, label))?;
         if found.as_ref().is_some_and(|member| self.tx.catalog.is_new_enum_label(member.oid)) {

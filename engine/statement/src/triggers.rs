@@ -38,6 +38,9 @@ pub struct TriggerState {
     pub is_applying_replicated_row: Cell<bool>,
     /// The events that are deferred until the end of the transaction.
     pub deferred_events: RefCell<DeferredEvents>,
+    /// The last statement of a simple query, while its implicit transaction commits. As in PostgreSQL, a deferred
+    /// trigger function that is not VOLATILE does not see its changes, unless it has run other commands.
+    pub unfinished_command: Cell<Option<redoubt_txn::CommandId>>,
     /// The event for which event triggers are running, and the rows that a function such as
     /// `pg_event_trigger_ddl_commands` returns for it.
     pub current_ddl_event: RefCell<Option<EventTriggerInfo>>,
@@ -57,6 +60,7 @@ impl TriggerState {
             trigger_depth: _,
             is_applying_replicated_row: _,
             current_ddl_event: _,
+            unfinished_command: _,
         } = self;
         if deferred_events.borrow().is_empty() { Ok(()) } else { Err("deferred triggers") }
     }
@@ -157,9 +161,12 @@ impl Transaction<'_> {
                 ));
             }
         }
+        let unfinished =
+            self.state.triggers.unfinished_command.get().filter(|_| self.state.modes.call_depth.get() == 0);
+        let earlier = unfinished.map(|command| snapshot.with_command(command));
         let occasion = TriggerData {
             scope,
-            snapshot,
+            snapshot: earlier.as_ref().unwrap_or(snapshot),
             trigger,
             table: &table,
             event: fired.event,

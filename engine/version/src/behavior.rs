@@ -227,6 +227,8 @@ behaviors! {
         DefaultStatisticsTarget,
     }
     18 {
+        /// A pipeline counts as a transaction block once one of its statements has run.
+        PipelineIsBlock,
         /// B-tree operator families have support function 6 (skip support), and errors refer to "ordering" functions.
         SkipSupportFunctions,
         /// `pg_stat_statements` counts statements together if they differ only in the length of a list of constants,

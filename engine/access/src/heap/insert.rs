@@ -127,7 +127,7 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        self.multi_insert_with_xmin(txn, self.xid_for_write(txn)?, tuples, options, tids)
+        self.multi_insert_new(txn, MultiInsertKind::New, tuples, options, tids)
     }
 
     /// Like [`Heap::multi_insert`], for COPY FREEZE: the rows are visible to every snapshot, and vacuum need not visit
@@ -145,20 +145,22 @@ impl Heap {
     ) -> PgResult<()> {
         let xid = self.xid_for_write(txn)?;
         let is_new = self.space.creating_xid(self.main_fork.key()) == xid.get();
-        self.multi_insert_with_xmin(txn, if is_new { Xid::FROZEN } else { xid }, tuples, options, tids)
+        let rows = if is_new { MultiInsertKind::AllVisible } else { MultiInsertKind::New };
+        self.multi_insert_new(txn, rows, tuples, options, tids)
     }
 
-    fn multi_insert_with_xmin(
+    fn multi_insert_new(
         &self,
         txn: &Txn,
-        xid: Xid,
+        rows: MultiInsertKind,
         tuples: &mut [Vec<u8>],
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
+        let xid = self.xid_for_write(txn)?;
         let command = txn.command_id_for_write();
-        tuples.iter_mut().for_each(|tuple| init_header(tuple, xid, command, 0));
-        let rows = if xid == Xid::FROZEN { MultiInsertKind::AllVisible } else { MultiInsertKind::New };
+        let infomask = if rows == MultiInsertKind::AllVisible { crate::tuple::mask::FROZEN } else { 0 };
+        tuples.iter_mut().for_each(|tuple| init_header(tuple, xid, command, infomask));
         self.multi_insert_with_headers(txn, rows, tuples, options, tids)
     }
 

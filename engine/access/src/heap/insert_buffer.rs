@@ -3,7 +3,7 @@
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, TupleDesc};
 use redoubt_page::PAGE_BYTES;
-use redoubt_txn::{CommandId, Txn, Xid};
+use redoubt_txn::{CommandId, Txn};
 
 use crate::heap::insert::MultiInsertKind;
 use crate::heap::toast::TOAST_THRESHOLD_BYTES;
@@ -110,7 +110,10 @@ impl<'a> InsertBuffer<'a> {
                 return self.heap.multi_insert(self.txn, tuples, self.options, &mut self.tids);
             }
             TupleHeaderMode::Frozen => {
-                tuples.iter_mut().for_each(|tuple| init_header(tuple, Xid::FROZEN, CommandId::FIRST, 0))
+                let xid = self.heap.xid_for_write(self.txn)?;
+                tuples
+                    .iter_mut()
+                    .for_each(|tuple| init_header(tuple, xid, CommandId::FIRST, crate::tuple::mask::FROZEN))
             }
             TupleHeaderMode::Preserved => {}
         }

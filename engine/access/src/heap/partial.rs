@@ -50,6 +50,11 @@ impl<'a> MaybeToastedTuple<'a> {
         self.0.mvcc_header()
     }
 
+    /// Returns the value of the system column `xmin`; see [`TupleRef::reported_xmin`].
+    pub fn reported_xmin(self) -> Xid {
+        self.0.reported_xmin()
+    }
+
     /// Returns the value of the system column `xmax`; see [`TupleRef::reported_xmax`].
     pub fn reported_xmax(self) -> Xid {
         self.0.reported_xmax()

@@ -184,7 +184,7 @@ impl Analyzer<'_> {
     /// Resolves output columns whose type is still unknown to text (`resolveTargetListUnknowns`).
     pub(crate) fn resolve_unknown_targets(&mut self, targets: &mut TargetList) -> PgResult<()> {
         for (entry, position) in targets.entries.iter_mut().zip(&targets.positions) {
-            if entry.expr.ty().type_oid == types::UNKNOWN || matches!(entry.expr, Expr::Row { .. }) {
+            if entry.expr.ty().type_oid == types::UNKNOWN {
                 entry.expr = self.resolve_unknown_to_text(entry.expr.clone(), Some(*position))?;
             }
         }

@@ -22,15 +22,8 @@ impl Analyzer<'_> {
         self.levels.last().and_then(|level| level.expr_kind).unwrap_or(ParseExprKind::Other)
     }
 
-    /// Resolves a value of unknown type to text, including literals inside a row.
+    /// Resolves a value of unknown type to text. As in PostgreSQL, a literal inside a row stays unknown.
     pub(crate) fn resolve_unknown_to_text(&mut self, expr: Expr, position: Option<usize>) -> PgResult<Expr> {
-        if let Expr::Row { fields, ty, names } = expr {
-            let fields = fields.into_iter().map(|field| match field {
-                Expr::Const { .. } | Expr::Row { .. } => self.resolve_unknown_to_text(field, position),
-                other => Ok(other),
-            });
-            return Ok(Expr::Row { fields: fields.collect::<PgResult<_>>()?, ty, names });
-        }
         if expr.ty().type_oid != types::UNKNOWN {
             return Ok(expr);
         }

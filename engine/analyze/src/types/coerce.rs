@@ -185,14 +185,6 @@ impl Analyzer<'_> {
         position: Option<usize>,
     ) -> PgResult<Expr> {
         let source = expr.ty();
-        let expr = match expr {
-            // Unless the target is a composite type, nothing else will determine the row's field types, so resolve them
-            // now.
-            row @ Expr::Row { .. } if !self.is_composite(target)? => {
-                self.resolve_unknown_to_text(row, position)?
-            }
-            other => other,
-        };
         if source.type_oid == target
             || matches!(
                 target,

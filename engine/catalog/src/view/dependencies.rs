@@ -53,6 +53,16 @@ impl CatalogDependencies {
         self.lookup_keys.is_none() && self.recorded_catalog_state.local_change_generation != 0
     }
 
+    /// Returns the dependencies without the labels of enums. An analyzed statement keeps its enum constants when their
+    /// labels change.
+    #[must_use]
+    pub fn without_enum_labels(self) -> CatalogDependencies {
+        let others = |keys: Arc<[Key]>| {
+            keys.iter().filter(|key| key.lookup_kind() != LookupKind::AllEnumLabels).cloned().collect()
+        };
+        CatalogDependencies::new(self.recorded_catalog_state, self.lookup_keys.map(others))
+    }
+
     /// Interns the list of catalog cache keys that are depended on, so that sessions with the same list share one copy.
     pub fn intern(&mut self) {
         static INTERNED_KEY_LISTS: Interner<[Key]> = Interner::empty();
@@ -115,8 +125,9 @@ impl DependencyRecording<'_> {
     /// recording began.
     pub fn finish(self) -> Option<CatalogDependencies> {
         let keys = self.session.dependency_recorder.recordings.lock().last_mut()?.take();
-        let others = [LookupKind::AllUntrackedObjects, LookupKind::UntrackedSharedObjects]
-            .map(|all| KeyRef::by_oid(all, 0).to_key());
+        let others =
+            [LookupKind::AllUntrackedObjects, LookupKind::UntrackedSharedObjects, LookupKind::AllEnumLabels]
+                .map(|all| KeyRef::by_oid(all, 0).to_key());
         let keys = keys.map(|keys| keys.into_iter().chain(others).collect::<Arc<[Key]>>());
         Some(CatalogDependencies::new(
             self.initial_state?,

@@ -22,7 +22,36 @@ pub(super) struct AppendChildren {
     read_ahead: ReadAhead,
 }
 
+/// The children that each Append has kept at the start of the execution, until its first scan takes them. `None` before
+/// the start.
+pub(crate) type InitialPruning = Option<Vec<(NodeId, Vec<usize>)>>;
+
 impl<'a> Exec<'a> {
+    /// Prunes by the values that no row changes. The statement then no longer uses the pruned partitions, even those of
+    /// an Append that starts later or never.
+    pub(crate) fn prune_initially(&mut self) -> PgResult<()> {
+        let plan = self.plan;
+        let mut all = Vec::new();
+        for (node, entry) in (0..).map(NodeId).zip(&plan.nodes) {
+            if let NodeKind::Append { pruning: Some(pruning), .. }
+            | NodeKind::MergeAppend(MergeAppend { pruning: Some(pruning), .. }) = &entry.kind
+                && !pruning.depends_on_rows()
+            {
+                let kept = self.unpruned_children(pruning)?;
+                self.ctx.storage.session_interface.record_unpruned_children(plan, node, &kept);
+                all.push((node, kept));
+            }
+        }
+        self.initial_pruning = Some(all);
+        Ok(())
+    }
+
+    fn take_initial_pruning(&mut self, id: NodeId) -> Option<Vec<usize>> {
+        let all = self.initial_pruning.as_mut()?;
+        let at = all.iter().position(|(node, _)| *node == id)?;
+        Some(all.swap_remove(at).1)
+    }
+
     /// Returns the indices of the children that survive pruning for the current slot values.
     pub(crate) fn unpruned_children(&mut self, pruning: &'a Pruning) -> PgResult<Vec<usize>> {
         let env = self.ctx.env;
@@ -48,10 +77,8 @@ impl AppendChildren {
         pruning: Option<&'a Pruning>,
     ) -> PgResult<()> {
         let Some(pruning) = pruning else { return Ok(()) };
-        self.unpruned_indices = x.unpruned_children(pruning)?;
-        if !pruning.depends_on_rows() {
-            x.ctx.storage.session_interface.record_unpruned_children(x.plan, id, &self.unpruned_indices);
-        }
+        self.unpruned_indices =
+            x.take_initial_pruning(id).map_or_else(|| x.unpruned_children(pruning), Ok)?;
         let changed = self.changed_slots.get_or_insert_default();
         self.unpruned_indices.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }

@@ -491,14 +491,6 @@ impl Machine<'_> {
             VariableType::Scalar(ty) => self.domain_composite_base(ty.type_oid)?,
             VariableType::Record | VariableType::CaseValue => None,
         };
-        // Unlike in PostgreSQL, a single composite column is assigned as the whole row if it has the variable's type,
-        // or if the first field cannot accept it.
-        if let (Some([record @ Datum::Record(_)]), [(_, ty)], Some((type_oid, desc))) =
-            (row, &columns[..], &wanted)
-            && (ty.type_oid == *type_oid || !self.first_field_accepts_row(desc)?)
-        {
-            return self.set_variable(slot, TypedValue { datum: record.clone(), ty: *ty });
-        }
         // All rows of a query share one tuple descriptor.
         let descs = &mut self.activation.row_descs;
         descs.resize(descs.len().max(slot + 1), None);
@@ -522,13 +514,6 @@ impl Machine<'_> {
             None => super::returns::null_row(type_oid, &desc),
         };
         self.set_variable(slot, TypedValue { datum, ty: ColumnType { type_oid, ..UNKNOWN_TYPE } })
-    }
-
-    fn first_field_accepts_row(&mut self, desc: &TupleDesc) -> PgResult<bool> {
-        let Some(first) = desc.attrs.iter().find(|attribute| !attribute.dropped) else { return Ok(false) };
-        let base = self.domain_base_type(column_type(first))?.type_oid;
-        let info = self.cached_scope()?.catalog().require_type_info(base)?;
-        Ok(info.category == 'S' || info.typtype == 'c')
     }
 
     /// Returns the current columns of a composite type. This call or another session may have altered the type since

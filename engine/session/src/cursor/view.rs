@@ -25,7 +25,12 @@ fn pg_cursor(session: &Session, _: &StatementEnv<'_>, _: &CallContext<'_>, _: &[
     let cursors = session.cursors.borrow();
     let running = session.running_cursor_rows.borrow();
     let rows = cursors.iter().map(|(name, cursor)| cursor.view_row(name)).chain(running.iter().cloned());
-    Ok(rows_from_vec(rows.map(|fields| make_row(&desc, fields.to_vec())).collect()))
+    let portals = session.portals.describe_named(|name, portal| {
+        let text = Datum::Text(portal.prepared.text.clone());
+        let no = || Datum::Bool(false);
+        [Datum::text(name), text, no(), no(), no(), Datum::TimestampTz(portal.bound_at_us)]
+    });
+    Ok(rows_from_vec(rows.chain(portals).map(|fields| make_row(&desc, fields.to_vec())).collect()))
 }
 
 impl Cursor {

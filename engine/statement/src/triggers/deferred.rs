@@ -1,6 +1,5 @@
 //! Deferred constraints: SET CONSTRAINTS, and the checks before a commit.
 
-use crate::block::BlockState;
 use crate::plan_cache::PlanConditions;
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
@@ -24,7 +23,7 @@ impl Transaction<'_> {
     /// `42704` for an unknown constraint, `42809` for one that is not deferrable, or a violation of a constraint that
     /// becomes immediate.
     pub fn set_constraints(self, names: &[ObjectName], deferred: bool) -> PgResult<()> {
-        if self.block.state() == BlockState::Idle && self.state.modes.call_depth.get() == 0 {
+        if !self.block.is_inside_block() && self.state.modes.call_depth.get() == 0 {
             let message = "SET CONSTRAINTS can only be used in transaction blocks";
             self.notice(PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message));
         }

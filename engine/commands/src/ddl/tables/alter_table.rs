@@ -25,6 +25,7 @@ use crate::ddl::constraints::inherited_constraints::{
     add_constraint_recursively, validate_constraint_in_tree,
 };
 use crate::ddl::constraints::not_null;
+use crate::ddl::objects::lookup::check_child_owner;
 use crate::ddl::objects::move_object::alter_relation_owner;
 use crate::ddl::objects::rename::lock_relation_for_alter;
 use crate::ddl::partitions::attach_partition::{attach_partition, detach_partition};
@@ -159,9 +160,9 @@ fn execute_subcommand(
             for_each_in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
         }
         C::SetStatistics { name, number, target } => {
-            lock_inheritance_tree_in_mode(tx, oid, only, required_lock_mode(command))?
-                .into_iter()
-                .try_for_each(|(oid, _)| set_statistics_target(tx, oid, name.as_ref(), *number, *target))
+            let set = |oid| set_statistics_target(tx, oid, name.as_ref(), *number, *target);
+            let tree = lock_inheritance_tree_in_mode(tx, oid, only, required_lock_mode(command))?;
+            tree.into_iter().try_for_each(|(oid, _)| check_child_owner(tx, oid).and_then(|()| set(oid)))
         }
         C::AlterType { .. } => {
             let mut again = TypeChanges::default();
@@ -252,7 +253,7 @@ fn for_each_in_tree(
     change: impl Fn(Oid) -> PgResult<()>,
 ) -> PgResult<()> {
     lock_inheritance_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| {
-        crate::ddl::objects::lookup::check_child_owner(tx, *oid)?;
+        check_child_owner(tx, *oid)?;
         change(*oid)
     })
 }
