@@ -46,6 +46,11 @@ impl LastStart {
         serde_json::from_slice(&fs::read(dir.join(LAST_START_FILE)).ok()?).ok()
     }
 
+    /// Whether the command line gave the setting `name`.
+    pub(crate) fn has_option(&self, name: &str) -> bool {
+        self.options.iter().any(|option| option.name == name)
+    }
+
     /// Records the options of a `redoubt start`, which must have locked its directory.
     pub(crate) fn record_server_options(start: &ServerOptions) {
         let mut options = Vec::new();

@@ -183,3 +183,28 @@ fn a_restart_applies_settings_and_keeps_sessions_and_statistics() {
     }
     assert!(!cluster.run("status").contains("restart"));
 }
+
+#[test]
+fn a_restart_refuses_a_change_of_the_routers_port() {
+    let cluster = start(1, |_| Vec::new());
+    let port = cluster.server.port;
+    let set_port = |port: u16| {
+        std::fs::write(cluster.server.dir.join("postgresql.conf"), format!("port = {port}")).expect("written")
+    };
+    set_port(port);
+    assert_eq!(cluster.run("stop"), "server stopped");
+    let words = [
+        "start",
+        "--processes",
+        "--readers=1",
+        "-cunix_socket_directories=",
+        "-credoubt.writer_lease_ms=60s",
+    ];
+    let _server = members::MemberProcess::run(&cluster.server.dir, &words);
+    wait("the reader follows", || cluster.run("status").contains(" reader "));
+    set_port(port + 10);
+    assert!(cluster.run("restart").contains("a restart cannot change port;"));
+    set_port(port);
+    assert!(cluster.run("restart").ends_with("server restarted"));
+    assert_eq!(cluster.run("stop"), "server stopped");
+}
