@@ -32,9 +32,6 @@ pub enum NotComparedReason {
     /// The writer has no connection to the node.
     #[error("it is not connected")]
     Unreachable,
-    /// The node runs an older release that does not support the request.
-    #[error("it runs release 0.5.0 or earlier, which cannot compare pages")]
-    OlderRelease,
     /// The node did not respond in time, or is still catching up.
     #[error("it is catching up, or does not answer in time")]
     Slow,
@@ -204,9 +201,6 @@ impl<'a> ComparisonQuery<'a> {
         self.skip_nodes_where(NotComparedReason::Slow, |node, _| slow.contains(&node));
         loop {
             self.skip_unreachable_nodes();
-            self.skip_nodes_where(NotComparedReason::OlderRelease, |node, pg| {
-                !core.transport.supports_page_comparison(node, pg)
-            });
             self.query_pending_segments(begun + COMPARISON_TIMEOUT);
             if let Some(error) = core.waiters.terminal_error() {
                 return Err(error);

@@ -175,6 +175,9 @@ fn handle_output(output: MembershipOutput, transport: &dyn Transport) {
             let new_on_nodes: Vec<u16> = new.iter().map(|member| member.node.get()).collect();
             tracing::warn!(target: "event::repair", %pg, ?new_on_nodes, "repairing a protection group from its read quorum");
         }
+        MembershipOutput::SubstitutionStarted(pg, previous, next) => {
+            tracing::info!(target: "event::repair", %pg, from = %previous.node, to = %next.node, "another node takes over as a full segment");
+        }
         MembershipOutput::ChangeFinished(pg, membership) => {
             tracing::info!(target: "event::repair", %pg, membership_epoch = membership.epoch().get(), "a change of membership is complete");
         }

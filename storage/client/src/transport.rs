@@ -30,11 +30,6 @@ pub trait Transport: Send + Sync {
         false
     }
 
-    /// Whether the node that stores this group supports page comparison requests. Older releases do not.
-    fn supports_page_comparison(&self, _node: NodeId, _pg: PgId) -> bool {
-        true
-    }
-
     /// Signals that there are messages to collect with [`crate::NodeMessageReceiver::drain_outgoing`]. The messages
     /// accumulate until the transport is ready to send and collects them.
     fn notify_outgoing(&self);

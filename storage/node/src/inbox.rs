@@ -65,8 +65,8 @@ pub trait OutboundTransport {
         None
     }
 
-    /// Whether the receiver supports [`redoubt_protocol::PageParts`]. Releases up to 0.4.0 do not.
-    fn supports_page_parts(&self, _to: SenderId) -> bool {
+    /// Whether the receiver continues a page transfer whose pages are as of a later VDL. Release 0.6.0 starts over.
+    fn resumes_transfers(&self, _to: SenderId) -> bool {
         true
     }
 

@@ -4,6 +4,7 @@ pub mod blob;
 mod cleaner;
 mod commit;
 pub mod damage;
+mod dropped_nodes;
 pub mod entry;
 pub mod error;
 mod extents;

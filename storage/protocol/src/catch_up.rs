@@ -238,6 +238,16 @@ impl CatchUp {
         self.donor.has_pins()
     }
 
+    /// Returns the connections to the receivers of the outgoing transfers.
+    pub fn receivers(&self) -> impl Iterator<Item = SenderId> {
+        self.donor.receivers()
+    }
+
+    /// Whether a transfer from `donor` to `receiver` is in progress that begins below the LSN `above`.
+    pub fn is_sending_older_changes(&self, donor: SegmentId, receiver: Address, above: Lsn) -> bool {
+        self.donor.changed_after_lsn(donor, receiver).is_some_and(|lsn| lsn < above)
+    }
+
     fn on_group_changed(&mut self, now_ms: u64, pg: PgId) {
         if let Some(gossip) = &mut self.gossip {
             gossip.mark_group_active(now_ms, pg);

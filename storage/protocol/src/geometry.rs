@@ -203,8 +203,25 @@ impl Membership {
         Membership::new(epoch, members, alloc::vec![ReadWriteQuorums { write: write_quorum, read }])
     }
 
-    /// Whether a segment is a full segment, which must store page images.
+    /// Whether a segment must store page images. That includes a full segment for which a tail substitutes.
     pub fn is_full_segment(&self, segment: SegmentId) -> bool {
+        self.counts_as_full_segment(segment) || self.is_first_in_zone(segment)
+    }
+
+    /// Whether a segment was created as its zone's full segment, or has replaced that one. A replacement takes its
+    /// predecessor's place in the quorums, while the order of the members changes.
+    pub fn is_first_in_zone(&self, segment: SegmentId) -> bool {
+        let Some(own) = self.member(segment) else { return false };
+        let is_in_zone =
+            |other: &&SegmentId| self.member(**other).is_some_and(|other| other.zone == own.zone);
+        self.quorum_alternatives.iter().any(|pair| match &pair.write {
+            QuorumSet::AtLeast { segments, .. } => segments.iter().find(is_in_zone) == Some(&segment),
+            _ => false,
+        })
+    }
+
+    /// Whether read quorums and tail segments rely on a segment for the pages.
+    pub fn counts_as_full_segment(&self, segment: SegmentId) -> bool {
         self.quorum_alternatives.iter().any(|pair| match &pair.read {
             QuorumSet::And(terms) => terms.last().is_some_and(|full| full.contains(segment)),
             _ => true,
@@ -295,6 +312,21 @@ impl Membership {
             return Err(QuorumError::ReadMissesWrite);
         }
         Ok(next)
+    }
+
+    /// Returns the next membership, in which `next` counts as a full segment instead of `previous` (README, rule 19).
+    ///
+    /// # Errors
+    /// Fails during a replacement, or unless `previous` counts as a full segment and the member `next` does not.
+    pub fn with_substitute(&self, previous: SegmentId, next: SegmentId) -> Result<Membership, QuorumError> {
+        let mut alternatives = self.quorum_alternatives.clone();
+        let [ReadWriteQuorums { read: QuorumSet::And(terms), .. }] = &mut alternatives[..] else {
+            return Err(QuorumError::NotReplaceable);
+        };
+        let full =
+            terms.last_mut().filter(|full| full.contains(previous)).ok_or(QuorumError::NotReplaceable)?;
+        *full = full.with_segment_replaced(previous, next);
+        Membership::new(self.epoch.next(), self.members.clone(), alternatives)
     }
 
     /// Returns the protection group's membership after a repair. It retains only the read and write quorums in `kept`.

@@ -199,6 +199,12 @@ pub enum InjectedBug {
     BackpressureIgnored,
     /// A node replaces a page store whose index is damaged, and removes its file, without waiting for the pages.
     LostStoreErasedEarly,
+    /// Every tail segment fetches all pages when a full segment has been absent for long.
+    EveryTailSubstitutes,
+    /// A segment that has left its group removes its pages at once.
+    RetiredPagesRemovedEarly,
+    /// A transfer starts over whenever its donor has released its pin.
+    TransferNeedsItsPin,
 }
 
 /// The injected bug that is active, if any.

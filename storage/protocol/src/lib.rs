@@ -102,7 +102,7 @@ pub use segment::{
 };
 pub use segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
 pub use served_page::{DecompressFn, PageParts, decode_served_page};
-pub use stored_page::{MAX_STORED_PAGES_PER_MESSAGE, PageImages, StoredBlob, StoredPage};
+pub use stored_page::{MAX_STORED_PAGES_PER_MESSAGE, StoredBlob, StoredPage};
 pub use survey::{LayoutSurveyCore, LayoutSurveyResult, StoredLayout, VolumeLayout};
 pub use throttle::{
     Admission, AdmissionTicket, BYTES_PER_ADMISSION, Backlog, Pressure, RecentWrites, Throttle,

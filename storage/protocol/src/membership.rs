@@ -8,6 +8,7 @@
 mod metadata_requests;
 mod placement;
 mod repair;
+mod substitution;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,6 +30,7 @@ pub use metadata_requests::{LayoutRequest, LayoutResponse};
 pub use placement::NodePool;
 use placement::SegmentCountsByNode;
 use repair::GroupRepair;
+pub(crate) use substitution::SUBSTITUTION_OFFER_ID;
 
 /// The limit on concurrent membership changes that move healthy segments. At this limit, no further move starts to
 /// empty a node or to rebalance.
@@ -101,6 +103,8 @@ pub enum MembershipOutput {
     ReplacementStarted(PgId, GroupMember, GroupMember, ChangeReason),
     /// A repair has begun, with these new members.
     RepairStarted(PgId, Vec<GroupMember>),
+    /// The second member is about to count as a full segment instead of the first.
+    SubstitutionStarted(PgId, GroupMember, GroupMember),
     /// A change has finished, and this membership is in effect.
     ChangeFinished(PgId, Arc<Membership>),
 }
@@ -109,6 +113,7 @@ pub enum MembershipOutput {
 enum ChangeKind {
     Replacement(ReplacementCore),
     Repair(GroupRepair),
+    Substitution { target: Arc<Membership>, is_published: bool },
 }
 
 #[derive(Debug)]
@@ -146,6 +151,8 @@ pub struct MembershipCore {
     reappeared_segments: Vec<Address>,
     /// The highest membership epoch that each member has reported.
     reported_epochs: BTreeMap<Address, MembershipEpoch>,
+    /// The segments that have offered to count as full ones since the last scan, each with its membership epoch.
+    substitution_offers: BTreeMap<Address, MembershipEpoch>,
     changes: BTreeMap<PgId, MembershipChange>,
     /// The unused segment IDs that were allocated from the metadata store. The next tick assigns them to new segments.
     allocated_segment_ids: Range<u64>,
@@ -184,6 +191,7 @@ impl MembershipCore {
             lost_segments: BTreeSet::new(),
             reappeared_segments: Vec::new(),
             reported_epochs: BTreeMap::new(),
+            substitution_offers: BTreeMap::new(),
             changes: BTreeMap::new(),
             allocated_segment_ids: 0..0,
             segment_ids_needed: 0,
@@ -260,12 +268,15 @@ impl MembershipCore {
                 if before.unwrap_or(MembershipEpoch::new(1)) != status.membership_epoch {
                     self.ticks_until_next_scan = 0;
                 }
+                if status.request == SUBSTITUTION_OFFER_ID {
+                    self.substitution_offers.insert(from, status.membership_epoch);
+                }
                 match self.changes.get_mut(&from.pg).map(|change| &mut change.kind) {
                     Some(ChangeKind::Replacement(core)) => core.on_created(status),
                     Some(ChangeKind::Repair(repair)) => {
                         repair.members_to_create.retain(|new| new.segment != from.segment)
                     }
-                    None => {}
+                    Some(ChangeKind::Substitution { .. }) | None => {}
                 }
             }
             _ => {}
@@ -309,6 +320,7 @@ impl MembershipCore {
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&groups) {
             self.begin_membership_change_if_needed(writer, pg, membership, &mut loads);
         }
+        self.substitution_offers.clear();
         self.rebalance_segments(writer, &groups, &mut loads);
         self.deactivate_unneeded_nodes(
             &loads,
@@ -365,6 +377,8 @@ impl MembershipCore {
         if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason) {
             loads.move_segment(leaving.node, node, newest.is_full_segment(leaving.segment));
             self.begin_replacement(writer, pg, leaving, node, reason);
+        } else {
+            self.begin_substitution(writer, pg, newest);
         }
     }
 
@@ -414,8 +428,10 @@ impl MembershipCore {
 
     /// Advances a change by one step. Returns whether it is still in progress.
     fn advance_change(&mut self, writer: &mut WriterCore, pg: PgId, change: &mut MembershipChange) -> bool {
-        let ChangeKind::Replacement(core) = &mut change.kind else {
-            return self.step_repair_with_writer(writer, pg, change);
+        let core = match &mut change.kind {
+            ChangeKind::Replacement(core) => core,
+            ChangeKind::Repair(_) => return self.step_repair_with_writer(writer, pg, change),
+            ChangeKind::Substitution { .. } => return self.step_substitution(writer, pg, change),
         };
         let Some(&(_, joining)) = change.replacements.first() else { return false };
         let is_late = change.step == ChangeStep::Creating

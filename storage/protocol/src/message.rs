@@ -15,7 +15,7 @@ use crate::history::TruncationHistory;
 use crate::ids::{RequestId, SegmentId, VolumeId};
 use crate::rejection::RejectReason;
 use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
-use crate::stored_page::PageImages;
+use crate::stored_page::StoredPage;
 
 /// The segment that a message is sent to or from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -414,7 +414,7 @@ pub struct TransferredPages {
     /// are the last pages.
     pub next_page: Option<PageId>,
     /// The page images.
-    pub images: PageImages,
+    pub images: Vec<StoredPage>,
 }
 
 /// Requests a segment's `Status`. The response includes the newest epoch that the segment has promised to honour, so a

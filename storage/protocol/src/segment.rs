@@ -469,7 +469,7 @@ impl SegmentCore {
             self.join_if_caught_up();
         }
         self.coalesced_lsn = self.coalesced_lsn.max(upto);
-        if self.is_tail_segment() {
+        if self.needs_all_pages() {
             self.transfer_receiver.on_records_trimmed(self.coalesced_lsn);
         }
         self.assert_lsn_order();
@@ -487,4 +487,5 @@ pub use outputs::{
     TransferStart,
 };
 mod reads;
+mod substitution;
 mod tail;

@@ -1,21 +1,11 @@
-//! The pages of an `TransferredPages` message.
+//! The pages of a `TransferredPages` message.
 
-use alloc::vec::Vec;
-use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
+use redoubt_page::{Lsn, PageId};
 
 use crate::bytes::SharedBytes;
 
 /// The maximum number of stored pages in one message.
 pub const MAX_STORED_PAGES_PER_MESSAGE: usize = 1024;
-
-/// The pages of an `TransferredPages` message, in ascending order. There may be none.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PageImages {
-    /// The pages in the form in which their sender stores them.
-    StoredForm(Vec<StoredPage>),
-    /// Concatenated checksummed images. This is the only form that release 0.3.0 supports.
-    FullImages(SharedBytes),
-}
 
 /// A page in the form in which a node stores it, but not encrypted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,33 +47,5 @@ impl StoredPage {
     /// The total size of the image and the delta.
     pub fn len_bytes(&self) -> usize {
         self.image.iter().chain(&self.delta).map(|blob| blob.bytes.len()).sum()
-    }
-}
-
-impl PageImages {
-    /// The memory that the pages occupy.
-    pub fn len_bytes(&self) -> usize {
-        match self {
-            Self::StoredForm(pages) => {
-                pages.iter().map(|page| size_of::<StoredPage>() + page.len_bytes()).sum()
-            }
-            Self::FullImages(bytes) => bytes.len(),
-        }
-    }
-
-    /// Converts the pages to the stored form, without validating their contents. Returns `None` if the last page is
-    /// incomplete.
-    pub(crate) fn to_stored(&self) -> Option<Vec<StoredPage>> {
-        let whole = match self {
-            Self::StoredForm(pages) => return Some(pages.clone()),
-            Self::FullImages(bytes) => bytes,
-        };
-        let page_at = |start: usize| {
-            let bytes = whole.slice(start..whole.len().min(start + PAGE_BYTES));
-            let page = Page::from_slice(&bytes).ok()?;
-            let image = Some(StoredBlob { bytes, is_compressed: false });
-            Some(StoredPage { page: page.page_id(), lsn: page.lsn(), image, delta: None })
-        };
-        (0..whole.len()).step_by(PAGE_BYTES).map(page_at).collect()
     }
 }

@@ -22,7 +22,6 @@ use crate::ids::RequestId;
 use crate::message::*;
 use crate::rejection::RejectReason;
 use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
-use crate::stored_page::PageImages;
 
 mod data;
 mod images;
@@ -124,7 +123,6 @@ impl Message {
             Message::StatusRequest(_) => 17,
             Message::Status(_) => 18,
             Message::ImageRequest(_) => 19,
-            Message::TransferredPages(TransferredPages { images: PageImages::FullImages(_), .. }) => 20,
             Message::ReadRange(ReadRange { reply_format: RangeReplyFormat::Pages, .. }) => 21,
             Message::RangeReply(_) => 22,
             Message::CompressedAppend(_) => 23,
@@ -236,7 +234,7 @@ impl Message {
                     .for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
                 w.u64(m.next_page.map_or(u64::MAX, |p| p.get()));
-                return images::write_page_images(w, &m.images);
+                images::write_stored_pages(w, &m.images);
             }
         }
         None
@@ -405,7 +403,7 @@ fn decode_body(
             changed_after_lsn: r.lsn()?,
             first_page: read_page_id(r)?,
         }),
-        20 | 26 => decode_page_transfer_message(kind, address, r, body)?,
+        26 => decode_page_transfer_message(address, r, body)?,
         21 | 27 => data::read_range_request(kind, address, r, body)?,
         22 => Message::RangeReply(RangeReply {
             from: address,
@@ -450,7 +448,6 @@ fn read_page_reply(from: Address, r: &mut Decoder<'_>, body: &SharedBytes) -> Re
 }
 
 fn decode_page_transfer_message(
-    kind: u8,
     to: Address,
     r: &mut Decoder<'_>,
     body: &SharedBytes,
@@ -465,8 +462,7 @@ fn decode_page_transfer_message(
             Some(page.ok_or(DecodeError::OutOfRange { field: "next page", value })?)
         }
     };
-    let images =
-        if kind == 20 { images::read_full_images(r, body)? } else { images::read_stored_pages(r, body)? };
+    let images = images::read_stored_pages(r, body)?;
     Ok(Message::TransferredPages(TransferredPages {
         to,
         from,

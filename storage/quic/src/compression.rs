@@ -1,11 +1,8 @@
 //! Compression of frames that carry pages or missed records (`storage/protocol/MESSAGES.md`). Most pages then fit in
 //! one or two packets instead of six.
 
-use redoubt_node::pages::transfer::to_checksummed_page;
 use redoubt_page::PAGE_BYTES;
-use redoubt_protocol::{
-    FRAME_HEADER_BYTES, Message, PROTOCOL_VERSION, PageImages, StoredPage, TransferredPages,
-};
+use redoubt_protocol::{FRAME_HEADER_BYTES, Message, PROTOCOL_VERSION};
 
 use crate::error::LinkError;
 
@@ -50,17 +47,4 @@ pub(crate) fn decompress(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
         Ok(bytes) if bytes == plain_bytes => Ok(plain),
         _ => Err(LinkError::ProtocolViolation("a compressed frame is damaged")),
     }
-}
-
-/// Builds a message with uncompressed page images, for a member that does not support compression. Returns `None` if a
-/// page is corrupt.
-pub(crate) fn with_uncompressed_pages(head: &TransferredPages, pages: &[StoredPage]) -> Option<Message> {
-    let mut whole = Vec::new();
-    for page in pages {
-        whole.extend_from_slice(to_checksummed_page(page)?.bytes());
-    }
-    Some(Message::TransferredPages(TransferredPages {
-        images: PageImages::FullImages(whole.into()),
-        ..head.clone()
-    }))
 }

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use redoubt_protocol::{FRAME_HEADER_BYTES, Message, PageImages, SharedBytes, TransferredPages, body_length};
+use redoubt_protocol::{FRAME_HEADER_BYTES, Message, SharedBytes, body_length};
 
 use crate::batch_compression::decompress_append;
-use crate::compression::{compress, decompress, with_uncompressed_pages};
+use crate::compression::{compress, decompress};
 use crate::error::LinkError;
 
 /// The size below which records and images are copied into the frame writer's buffer, after their frame's header. For
@@ -28,7 +28,7 @@ pub(crate) struct FrameWriter {
     queued_bytes: usize,
     /// Whether the QUIC stream did not accept all queued data at the last write.
     pub(crate) is_blocked: bool,
-    /// Whether the peer supports compressed frames.
+    /// Whether frames are compressed, which they are once the connection is open.
     pub(crate) uses_compression: bool,
 }
 
@@ -36,16 +36,6 @@ impl FrameWriter {
     pub(crate) fn push(&mut self, message: &Message) {
         if self.is_blocked && self.queued_bytes >= MAX_QUEUED_BYTES {
             return;
-        }
-        if let Message::TransferredPages(
-            head @ TransferredPages { images: PageImages::StoredForm(pages), .. },
-        ) = message
-            && !self.uses_compression
-        {
-            return match with_uncompressed_pages(head, pages) {
-                Some(whole) => self.push(&whole),
-                None => tracing::warn!("page images were not sent to a peer: one cannot be decompressed"),
-            };
         }
         let before = self.trailing_bytes.len();
         let is_written = self.uses_compression && compress(message, &mut self.trailing_bytes);
@@ -162,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_compressed_if_the_peer_supports_it() {
+    fn pages_are_compressed() {
         let (mut writer, mut messages) =
             (FrameWriter { uses_compression: true, ..FrameWriter::default() }, Vec::new());
         sample_messages().iter().for_each(|message| writer.push(message));

@@ -30,7 +30,9 @@ struct MessageQueue {
 /// Returns the number of bytes that a message counts for in the queue.
 fn queued_bytes(message: &Message) -> usize {
     match message {
-        Message::TransferredPages(images) => images.images.len_bytes(),
+        Message::TransferredPages(pages) => {
+            pages.images.iter().map(|page| size_of_val(page) + page.len_bytes()).sum()
+        }
         message => record_bytes(message),
     }
 }

@@ -24,10 +24,8 @@ use crate::frames::{FrameReader, FrameWriter};
 use crate::tls::{MemberName, is_issued_to, negotiated_version, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
-/// The connection protocol version that introduced compressed frames.
-const MIN_VERSION_FOR_COMPRESSION: u8 = 4;
-const MIN_VERSION_FOR_PAGE_PARTS: u8 = 5;
-const MIN_VERSION_FOR_COPY_REPORTS: u8 = 6;
+/// The connection protocol version from which a node continues a page transfer as of a later VDL.
+const MIN_VERSION_TO_RESUME_TRANSFERS: u8 = 7;
 const HELLO_BYTES: usize = 32;
 /// How long a member may take to connect and identify itself.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,11 +88,7 @@ pub(crate) struct Link {
     /// The version of the member allowlist against which the connection was last checked.
     checked_allowlist_version: u64,
     streams: [FramedStream; StreamKind::ALL.len()],
-    /// The stream used for multi-page reads. It depends on the peer, because nodes of release 0.3.0 or earlier have no
-    /// separate stream for them.
-    pub(crate) range_read_stream: StreamKind,
-    pub(crate) supports_page_parts: bool,
-    pub(crate) supports_copy_reports: bool,
+    pub(crate) resumes_transfers: bool,
 }
 
 #[derive(Default)]
@@ -120,9 +114,7 @@ impl Link {
             started_at: now,
             checked_allowlist_version: 0,
             streams: Default::default(),
-            range_read_stream: StreamKind::PageReads,
-            supports_page_parts: false,
-            supports_copy_reports: false,
+            resumes_transfers: false,
         }
     }
 
@@ -168,18 +160,15 @@ impl Link {
         };
         let is_granted =
             |lane: &StreamKind| self.connection.streams().open(Dir::Bi) == Some(lane.stream_id());
-        let last = StreamKind::ALL
-            .into_iter()
-            .take_while(is_granted)
-            .last()
-            .filter(|lane| *lane != StreamKind::StateChanges);
-        self.range_read_stream = last.ok_or(LinkError::ProtocolViolation("it allows too few streams"))?;
+        if !StreamKind::ALL.iter().all(is_granted) {
+            return Err(LinkError::ProtocolViolation("it allows too few streams"));
+        }
         let mut greeting =
             [&MAGIC[..], &incarnation.to_le_bytes(), local_name.to_string().as_bytes()].concat();
         greeting.resize(HELLO_BYTES, 0);
         self.streams[StreamKind::StateChanges as usize].writer.chunks().push_back(greeting.into());
         // Page requests have priority over records.
-        self.verify_peer_and_open(peer_name, [self.range_read_stream, StreamKind::PageReads])
+        self.verify_peer_and_open(peer_name, [StreamKind::RangeReads, StreamKind::PageReads])
     }
 
     fn receive_hello(&mut self) -> Result<(), LinkError> {
@@ -226,12 +215,8 @@ impl Link {
                 .set_priority(priority)
                 .map_err(|_| LinkError::Closed)?;
         }
-        let version = negotiated_version(&self.connection);
-        self.streams
-            .iter_mut()
-            .for_each(|stream| stream.writer.uses_compression = version >= MIN_VERSION_FOR_COMPRESSION);
-        self.supports_page_parts = version >= MIN_VERSION_FOR_PAGE_PARTS;
-        self.supports_copy_reports = version >= MIN_VERSION_FOR_COPY_REPORTS;
+        self.streams.iter_mut().for_each(|stream| stream.writer.uses_compression = true);
+        self.resumes_transfers = negotiated_version(&self.connection) >= MIN_VERSION_TO_RESUME_TRANSFERS;
         self.state = LinkSetupState::Open;
         self.events.push_back(LinkEvent::Opened(other));
         Ok(())

@@ -162,8 +162,8 @@ impl OutboundTransport for ShardServer {
         peers.iter().find(|peer| peer.node == node)?.link_for_group(pg)
     }
 
-    fn supports_page_parts(&self, to: SenderId) -> bool {
-        self.0.borrow().endpoint.links.get(to).is_some_and(|link| link.supports_page_parts)
+    fn resumes_transfers(&self, to: SenderId) -> bool {
+        self.0.borrow().endpoint.links.get(to).is_none_or(|link| link.resumes_transfers)
     }
 
     fn before_poll(&self, context: &mut Context<'_>) {

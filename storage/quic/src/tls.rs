@@ -30,9 +30,8 @@ use crate::admission::{MemberAllowlist, fingerprint};
 use crate::error::QuicError;
 
 /// The versions of the connection protocol, as ALPN names, newest first. Two members use the first that both support.
-/// Release 0.3.0 uses version 3.
-const ALPN_PROTOCOLS: [&[u8]; 4] =
-    [b"redoubt-storage/6", b"redoubt-storage/5", b"redoubt-storage/4", b"redoubt-storage/3"];
+/// Release 0.6.0 uses version 6.
+const ALPN_PROTOCOLS: [&[u8]; 2] = [b"redoubt-storage/7", b"redoubt-storage/6"];
 const CA_FILE_STEM: &str = "ca";
 const PEM_FILE_SEPARATOR: &str = "\x0c";
 

@@ -194,14 +194,6 @@ impl Transport for QuicTransport {
         true
     }
 
-    fn supports_page_comparison(&self, node: NodeId, pg: redoubt_page::PgId) -> bool {
-        let connections = self.shared.connections.lock();
-        let dialler = connections.nodes.iter().find(|(dialler, _)| dialler.node == node);
-        let link =
-            dialler.and_then(|(dialler, _)| connections.endpoint.links.get(dialler.link_for_group(pg)?));
-        link.is_none_or(|link| link.supports_copy_reports || !link.is_open())
-    }
-
     fn is_high_latency(&self) -> bool {
         self.shared.send_pacing() != SendPacing::FastestQuorum
     }
@@ -352,11 +344,7 @@ impl Connections {
             dialler.link_for_group(message.address().pg).and_then(|link| self.endpoint.links.get_mut(link));
         match (link, &message) {
             (Some(link), Message::ReadPage(_)) => link.send(StreamKind::PageReads, &message),
-            // Drop the request, because an older node would close the connection on it.
-            (Some(link), Message::ReadRange(range))
-                if range.reply_format != redoubt_protocol::RangeReplyFormat::Pages
-                    && !link.supports_copy_reports => {}
-            (Some(link), Message::ReadRange(_)) => link.send(link.range_read_stream, &message),
+            (Some(link), Message::ReadRange(_)) => link.send(StreamKind::RangeReads, &message),
             (Some(link), _) => link.send(StreamKind::StateChanges, &message),
             // Drop the request. It is retried, here or on another node, and by the time there is a connection nothing
             // would be waiting for the response.

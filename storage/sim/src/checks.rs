@@ -77,6 +77,7 @@ impl World {
         self.assert_no_last_copy_deleted();
         self.trace_major_event(&"world", format_args!("heals"));
         self.is_in_fault_free_phase = true;
+        self.is_workload_stopped = true;
         self.network.heal();
         self.metadata.store.faults = crate::metadata_store::StoreFaults::default();
         for host in 0..self.host_states.len() {
@@ -179,7 +180,7 @@ impl World {
         all.filter(|a| !self.ground_truth.is_damaged(a.segment)).collect()
     }
 
-    fn segment_scl(&self, segment: SegmentId) -> Option<Lsn> {
+    pub(crate) fn segment_scl(&self, segment: SegmentId) -> Option<Lsn> {
         self.statuses.get(&segment).map(|s| s.scl)
     }
 
@@ -200,7 +201,7 @@ impl World {
             && self.undamaged_members().iter().all(is_at_tail)
     }
 
-    fn describe_lagging_segments(&self) -> String {
+    pub(crate) fn describe_lagging_segments(&self) -> String {
         let Some(writer) = self.computes.last().and_then(|c| c.writer.as_ref()) else {
             return "no writer".into();
         };

@@ -347,6 +347,11 @@ impl ComputeProcess {
         }
     }
 
+    /// Frees the memory of a process that has ended.
+    pub fn forget_pages(&mut self) {
+        self.pages.clear();
+    }
+
     /// Abandons all pending reads.
     pub fn abandon_reads(&mut self) {
         self.pending_reads.clear();

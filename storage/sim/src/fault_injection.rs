@@ -175,7 +175,7 @@ impl World {
 
     /// Returns the maximum number of single-node hosts whose disks may be damaged in one run. The volume must keep
     /// working with that many damaged hosts.
-    fn max_damaged_hosts(&self) -> usize {
+    pub(crate) fn max_damaged_hosts(&self) -> usize {
         (self.fault_plan.copy_count.count() - 1) / 2
     }
 
@@ -184,7 +184,7 @@ impl World {
         (0..self.host_states.len()).filter(|host| self.is_damaged_or_wiped(*host)).count()
     }
 
-    fn is_damaged_or_wiped(&self, host: usize) -> bool {
+    pub(crate) fn is_damaged_or_wiped(&self, host: usize) -> bool {
         self.host_states[host].is_damaged || !self.is_repaired(host)
     }
 
@@ -203,7 +203,7 @@ impl World {
 
     /// Whether a host has a new segment that has not caught up yet. A repair makes such segments members in one step,
     /// while they are still empty.
-    fn has_unfilled_segment(&self, host: usize) -> bool {
+    pub(crate) fn has_unfilled_segment(&self, host: usize) -> bool {
         let nodes = &self.host_states[host].host.nodes;
         let members = self.metadata.memberships.iter().flat_map(|membership| membership.members());
         members

@@ -102,6 +102,8 @@ pub struct FaultPlan {
     pub has_cold_pages: bool,
     /// Whether segments fall behind by more than their peers' logs hold, and catch up over slow links.
     pub has_long_outages: bool,
+    /// Whether the volume is twenty times as large as a log.
+    pub has_large_volume: bool,
     /// Whether background jobs on pages are delayed like flushes, as if another thread ran them.
     pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight.
@@ -166,6 +168,7 @@ impl FaultPlan {
             has_page_discards: false,
             has_cold_pages: false,
             has_long_outages: false,
+            has_large_volume: false,
             offloads_page_work: false,
             pipelines_write_batches: false,
             slowdown_factor: 1,
@@ -218,6 +221,7 @@ impl FaultPlan {
             has_page_discards: false,
             has_cold_pages: false,
             has_long_outages: false,
+            has_large_volume: false,
             offloads_page_work: false,
             pipelines_write_batches: false,
             slowdown_factor: 1,

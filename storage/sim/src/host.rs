@@ -36,6 +36,7 @@ type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 struct OutboxSender {
     outbox: Outbox,
     nodes_by_host: Rc<Vec<Vec<NodeId>>>,
+    disconnected_hosts: Rc<RefCell<BTreeSet<usize>>>,
 }
 
 impl OutboundTransport for OutboxSender {
@@ -52,6 +53,7 @@ impl OutboundTransport for OutboxSender {
         self.nodes_by_host
             .iter()
             .position(|nodes| nodes.contains(&node))
+            .filter(|host| !self.disconnected_hosts.borrow().contains(host))
             .map(|host| Endpoint::Host(host).to_sender_id())
     }
 }
@@ -92,6 +94,8 @@ pub struct Host {
     pub nodes: Vec<NodeId>,
     /// The nodes of every host, including this one.
     nodes_by_host: Rc<Vec<Vec<NodeId>>>,
+    /// The hosts to which this one knows that it has no connection.
+    disconnected_hosts: Rc<RefCell<BTreeSet<usize>>>,
     /// The segments that this host has been asked to create.
     requested_segments: RefCell<BTreeSet<SegmentId>>,
     options: ShardOptions,
@@ -117,6 +121,7 @@ impl Host {
             storage: disk.inner().clone(),
             disk: Rc::new(disk),
             nodes,
+            disconnected_hosts: Rc::default(),
             requested_segments: RefCell::default(),
             options,
             process: ProcessState::Down,
@@ -169,6 +174,7 @@ impl Host {
         let outbound = Box::new(OutboxSender {
             outbox: Rc::clone(&self.outbox),
             nodes_by_host: Rc::clone(&self.nodes_by_host),
+            disconnected_hosts: Rc::clone(&self.disconnected_hosts),
         });
         let nodes = self.nodes.iter().zip(1..).map(|(node, n)| (*node, log_id ^ n)).collect();
         // In most runs, nodes that share a log also share page stores, two nodes per store.
@@ -193,6 +199,13 @@ impl Host {
         self.process = ProcessState::Down;
         self.storage.kill(seed);
         self.storage.pause_flushes();
+    }
+
+    /// Sets whether the process believes that it has a connection to another host.
+    pub fn set_connected(&self, host: usize, is_connected: bool) {
+        let mut disconnected = self.disconnected_hosts.borrow_mut();
+        disconnected.remove(&host);
+        disconnected.extend((!is_connected).then_some(host));
     }
 
     /// Delivers a message to the process.

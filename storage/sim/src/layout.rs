@@ -192,6 +192,13 @@ impl World {
                         format_args!("repairs group {pg} with segments on nodes {new:?}"),
                     );
                 }
+                MembershipOutput::SubstitutionStarted(pg, previous, next) => {
+                    self.coverage.count_event("substitution recorded");
+                    self.trace_major_event(
+                        &party,
+                        format_args!("counts g{pg}/s{} as full, not s{}", next.segment, previous.segment),
+                    );
+                }
                 MembershipOutput::ChangeFinished(pg, membership) => {
                     self.coverage.count_event("segment replaced");
                     self.trace_major_event(

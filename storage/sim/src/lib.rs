@@ -16,6 +16,7 @@ mod idle_groups;
 mod invariants;
 mod layout;
 mod leases;
+mod liveness;
 mod metadata_store;
 mod network;
 mod party;

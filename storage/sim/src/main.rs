@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use redoubt_sim::{EventCoverage, Fault, Options, REQUIRED_EVENTS, Script, Trace, find_unneeded_faults, run};
 
-const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--long-outages] [--shared-log] [--shared-work] [--pipelined]";
+const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--long-outages] [--large-volume] [--shared-log] [--shared-work] [--pipelined]";
 
 enum SeedSelection {
     One(u64),
@@ -33,6 +33,7 @@ fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Result<(SeedS
             "--tails" => Some(&mut options.has_tail_segments),
             "--cold-pages" => Some(&mut options.has_cold_pages),
             "--long-outages" => Some(&mut options.has_long_outages),
+            "--large-volume" => Some(&mut options.has_large_volume),
             "--discards" => Some(&mut options.has_page_discards),
             "--shared-log" => Some(&mut options.nodes_share_one_log),
             "--pipelined" => Some(&mut options.pipelines_write_batches),

@@ -55,6 +55,12 @@ impl Network {
     pub fn new(seed: u64, plan: &FaultPlan) -> Network {
         let mut rng = Rng::new(seed, 2);
         let latency_us = [60, 150, 400][rng.next_below(3)] * plan.slowdown_factor;
+        // A message has two pages. A large volume takes up to ten logs to copy from one donor.
+        let page_message_us = match plan {
+            FaultPlan { has_large_volume: true, .. } => [300, 600, 1_200],
+            FaultPlan { has_long_outages: true, .. } => [0, 5_000, 30_000],
+            _ => [0; 3],
+        };
         Network {
             rng,
             loss_permille: [0, 5, 30, 120][plan.strength(Fault::Loss) as usize],
@@ -62,7 +68,7 @@ impl Network {
             delay_permille: [0, 5, 20, 60][plan.strength(Fault::Delay) as usize],
             latency_us,
             slowdown_factor: plan.slowdown_factor,
-            page_message_us: if plan.has_long_outages { [0, 5_000, 30_000][(seed % 3) as usize] } else { 0 },
+            page_message_us: page_message_us[(seed % 3) as usize],
             busy_until_us: BTreeMap::new(),
             block_rules: Vec::new(),
             next_block_id: 1,
@@ -230,11 +236,16 @@ impl Network {
         self.block_rules.retain(|block| block.id != id);
     }
 
-    /// Removes all block rules and stops losing, duplicating and delaying messages.
+    /// Ends all faults, and makes slow links fast.
     pub fn heal(&mut self) {
+        self.stop_faults();
+        self.page_message_us = 0;
+    }
+
+    /// Removes all block rules and stops losing, duplicating and delaying messages.
+    pub fn stop_faults(&mut self) {
         self.block_rules.clear();
         (self.loss_permille, self.duplicate_permille, self.delay_permille) = (0, 0, 0);
-        self.page_message_us = 0;
     }
 }
 

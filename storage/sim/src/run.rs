@@ -35,6 +35,8 @@ pub struct Options {
     pub has_cold_pages: bool,
     /// Whether all kinds of faults occur while small logs wrap around, for three times as long as usual.
     pub has_long_outages: bool,
+    /// Like `has_long_outages`, with a volume that is twenty times as large as a log.
+    pub has_large_volume: bool,
     /// The bugs to inject.
     pub injected_bugs: InjectedBugs,
     /// The script to run in place of random faults, if any.
@@ -91,19 +93,24 @@ fn capture_panics() {
     });
 }
 
-/// Runs the storage simulation for one seed.
-pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
-    capture_panics();
+fn fault_plan(seed: u64, options: &Options) -> FaultPlan {
     let mut plan = match options.script {
         Some(_) => FaultPlan::scripted(seed),
         None if options.nodes_share_one_log => FaultPlan::with_shared_log(seed, &options.disabled_faults),
-        None if options.has_long_outages => FaultPlan::with_long_outages(seed, &options.disabled_faults),
+        None if options.has_long_outages || options.has_large_volume => {
+            FaultPlan::with_long_outages(seed, &options.disabled_faults)
+        }
         None => FaultPlan::from_seed(seed, &options.disabled_faults),
     };
     if options.has_tail_segments
         || matches!(
             options.script,
-            Some(Script::FullSegmentsDown | Script::LongAbsence | Script::WrongBitInSubstitute)
+            Some(
+                Script::FullSegmentsDown
+                    | Script::Substitution
+                    | Script::LongAbsence
+                    | Script::WrongBitInSubstitute
+            )
         )
     {
         (plan.has_tail_segments, plan.nodes_share_one_log) = (true, false);
@@ -117,11 +124,14 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     }
     plan.has_page_discards = options.has_page_discards;
     plan.has_cold_pages = options.has_cold_pages;
+    plan.has_large_volume = options.has_large_volume;
     plan.has_long_outages |= matches!(
         options.script,
-        Some(Script::LongAbsence | Script::SlowRefill | Script::WrongBitInSubstitute)
+        Some(Script::Substitution | Script::LongAbsence | Script::SlowRefill | Script::WrongBitInSubstitute)
     );
-    if plan.has_long_outages || options.script == Some(Script::NodesDownWhileLogsWrap) {
+    if plan.has_long_outages
+        || matches!(options.script, Some(Script::NodesDownWhileLogsWrap | Script::LastCopyLeaves))
+    {
         (plan.has_cold_pages, plan.has_small_logs) = (true, true);
     }
     if options.script.is_some_and(|script| Script::DAMAGE_SCRIPTS.contains(&script)) {
@@ -135,6 +145,13 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     plan.pipelines_write_batches = options.pipelines_write_batches;
     plan.offloads_page_work = options.offloads_page_work;
     plan.copy_count = options.copies;
+    plan
+}
+
+/// Runs the storage simulation for one seed.
+pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
+    capture_panics();
+    let plan = fault_plan(seed, options);
     let mut world = World::new(seed, plan.clone(), options.injected_bugs.flush, trace);
     #[cfg(feature = "injected-bugs")]
     world.inject_bug(options.injected_bugs.protocol);
@@ -144,8 +161,11 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         world.schedule_initial_events();
         match options.script {
             Some(script) => world.run_script(script),
-            None if plan.has_long_outages => world.run_until(3 * FAULT_PHASE_US),
+            None if plan.has_long_outages => world.run_until(world.now_us + 3 * FAULT_PHASE_US),
             None => world.run_until(FAULT_PHASE_US),
+        }
+        if options.script.is_none() {
+            world.check_liveness();
         }
         world.stop_faults_and_check();
         if options.checks_idle_groups {

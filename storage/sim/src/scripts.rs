@@ -75,6 +75,10 @@ pub enum Script {
     SlowRefill,
     /// A tail fetches all pages while a full segment is away, and one bit changes in a leaf that lists some of them.
     WrongBitInSubstitute,
+    /// One or two full segments are away until tails have substituted for them, and then return.
+    Substitution,
+    /// A full segment is replaced while it is away and the others have lost pages. It then returns.
+    LastCopyLeaves,
 }
 
 impl Script {
@@ -101,6 +105,8 @@ impl Script {
         Script::LongAbsence,
         Script::SlowRefill,
         Script::WrongBitInSubstitute,
+        Script::Substitution,
+        Script::LastCopyLeaves,
     ];
 
     /// The scripts that damage page stores.
@@ -113,7 +119,8 @@ impl Script {
 
     /// The scripted scenarios that use twelve hosts, six of which are spares. For two thirds of the random seeds, their
     /// volume has tail (log-only) segments.
-    pub const SCRIPTS_WITH_SPARES: [Script; 4] = [
+    pub const SCRIPTS_WITH_SPARES: [Script; 5] = [
+        Script::LastCopyLeaves,
         Script::ZonePlusOneLost,
         Script::ThreeAbandonedNodesReturn,
         Script::FourAbandonedNodesReturn,
@@ -144,6 +151,8 @@ impl Script {
             Script::LongAbsence => "long-absence",
             Script::SlowRefill => "slow-refill",
             Script::WrongBitInSubstitute => "wrong-bit-in-substitute",
+            Script::Substitution => "substitution",
+            Script::LastCopyLeaves => "last-copy-leaves",
         }
     }
 }
@@ -191,6 +200,8 @@ impl World {
             Script::LongAbsence => self.run_long_absence_script(),
             Script::SlowRefill => self.run_slow_refill_script(),
             Script::WrongBitInSubstitute => self.run_damaged_substitute_script(),
+            Script::Substitution => self.run_substitution_script(),
+            Script::LastCopyLeaves => self.replace_last_copy(),
         }
     }
 

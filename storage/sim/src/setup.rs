@@ -76,6 +76,9 @@ impl World {
         }
         self.schedule(0, Event::StartWriterIfNone);
         self.schedule(10_000, Event::ProbeRecordChains);
+        if self.fault_plan.has_large_volume {
+            self.fill_volume();
+        }
         for fault in Fault::ALL {
             if let Some(mean_us) = self.fault_plan.mean_interval_us(*fault) {
                 let delay_us = self.fault_rng.next_interval(mean_us);
@@ -120,6 +123,7 @@ impl World {
         #[cfg(feature = "injected-bugs")]
         compute.inject_bug(self.injected_bug);
         self.trace_major_event(&Endpoint::Compute(epoch), format_args!("begins to open the volume"));
+        self.computes.iter_mut().filter(|c| !c.is_alive).for_each(ComputeProcess::forget_pages);
         self.computes.push(compute);
         self.partition_recovery(epoch);
         self.schedule(tick_us, Event::Tick { epoch });
@@ -176,8 +180,7 @@ impl World {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         let pages = self.pages_to_change();
         let padding = self.rng.next_below(self.config.max_padding_bytes + 1);
-        if !self.is_in_fault_free_phase
-            && self.computes[at].append_mtr(&pages, padding, &mut self.ground_truth)
+        if !self.is_workload_stopped && self.computes[at].append_mtr(&pages, padding, &mut self.ground_truth)
         {
             self.coverage.count_event("mini-transaction appended");
             let newest = self.computes.iter().filter(|c| c.writer.is_some()).map(|c| c.epoch).max();
@@ -198,6 +201,30 @@ impl World {
         self.send_writer_messages(epoch);
         let delay_us = self.rng.next_interval(self.config.mtr_interval_us);
         self.schedule(delay_us, Event::WorkloadStep { epoch });
+    }
+
+    /// Makes the newest writer change every page of the volume.
+    pub(crate) fn change_every_page(&mut self) {
+        let at = self.computes.len() - 1;
+        for page in (0..self.page_count()).map(PageId::new) {
+            while !self.computes[at].append_mtr(&[page], 10, &mut self.ground_truth) {
+                self.run_until(self.now_us + 1_000);
+            }
+        }
+    }
+
+    pub(crate) fn page_count(&self) -> u64 {
+        u64::from(self.config.group_count) * self.config.segment_pages
+    }
+
+    /// Opens the volume and writes all its pages, before any fault.
+    fn fill_volume(&mut self) {
+        self.is_in_fault_free_phase = true;
+        while self.computes.last().is_none_or(|compute| compute.writer.is_none()) {
+            self.run_until(self.now_us + 10_000);
+        }
+        self.change_every_page();
+        self.is_in_fault_free_phase = false;
     }
 
     fn pages_to_change(&mut self) -> Vec<PageId> {

@@ -246,7 +246,37 @@ impl StoreSimulation {
         if self.rng.chance_permille(500) {
             self.store.rewrite_damaged_structures().await?;
         }
+        if kind == Structure::Leaf && self.rng.chance_permille(500) {
+            self.let_fault_pass(offset, byte, &unlisted).await?;
+        }
         self.check_pages().await
+    }
+
+    /// Changes the store for a while, and then restores the damaged byte. The leaf's pages must all be known again.
+    async fn let_fault_pass(&mut self, offset: u64, byte: u8, unlisted: &PageRanges) -> CheckResult {
+        self.store.rewrite_damaged_structures().await?;
+        if !self.store.has_dropped_nodes() {
+            return Ok(());
+        }
+        let mut is_held = true;
+        for _ in 0..self.rng.next_below(12) {
+            let mut next = self.model.clone();
+            self.commit_random_changes(&mut next, 2).await?;
+            self.model = next;
+            self.store.run_gc_sweep_step(u64::MAX).await?;
+            self.store.punch_holes().await?;
+            is_held &= unlisted.iter().any(|range| self.store.unknown_pages().within(range).next().is_some());
+            if self.rng.chance_permille(300) {
+                self.store = self.open().await?.into();
+            }
+        }
+        if is_held {
+            self.machine.storage.damage(STORE_FILE_NAME, offset, &[byte]);
+        }
+        self.coverage.add("page restored", self.store.restore_dropped_pages().await?);
+        self.store = self.open().await?.into();
+        let is_lost = |id: PageId| self.store.is_unknown(id) && !self.model.corrupted_pages.contains(&id);
+        ensure(!unlisted.iter().flatten().map(PageId::new).any(is_lost), "a passing fault has cost pages")
     }
 
     async fn inject_faults(&mut self, permille: u64) -> CheckResult {
@@ -384,6 +414,8 @@ impl StoreSimulation {
         }
         self.commit_updates(&[], self.model.applied_lsn).await?;
         storage.set_capacity_bytes(Some(storage.used_bytes()));
+        // A shard does this when its disk is full.
+        self.store.release_held_space();
         let updates: Vec<_> = ids.into_iter().map(|id| self.model.discard(id)).collect();
         self.commit_updates(&updates, self.model.applied_lsn)
             .await

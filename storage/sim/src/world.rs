@@ -115,6 +115,8 @@ pub struct World {
     /// The number of events handled so far.
     pub events_handled: u64,
     pub(crate) is_in_fault_free_phase: bool,
+    /// Whether writers have stopped appending.
+    pub(crate) is_workload_stopped: bool,
     /// Whether the final check has begun to read every page. The workload sends no more reads after that.
     pub(crate) is_reading_all_pages: bool,
     /// Whether more hosts have been damaged at once than the volume promises to survive. Only safety is checked then.
@@ -187,6 +189,7 @@ impl World {
             trace,
             events_handled: 0,
             is_in_fault_free_phase: false,
+            is_workload_stopped: false,
             is_reading_all_pages: false,
             is_beyond_promise: false,
             is_audited: false,
@@ -388,7 +391,15 @@ impl World {
         }
     }
 
+    /// Kills a host, and makes its peers notice that they have no connection to it until it serves again.
+    pub(crate) fn kill_and_disconnect_host(&mut self, host: usize) {
+        self.trace_major_event(&Endpoint::Host(host), format_args!("is killed, and stays away"));
+        self.kill_host(host);
+        self.host_states.iter().for_each(|place| place.host.set_connected(host, false));
+    }
+
     fn connect_host(&mut self, host: usize) {
+        self.host_states.iter().for_each(|place| place.host.set_connected(host, true));
         (0..self.computes.len()).for_each(|at| self.connect_writer(at, |other| other == host));
         let epochs: Vec<VolumeEpoch> = self.computes.iter().filter(|c| c.is_alive).map(|c| c.epoch).collect();
         epochs.into_iter().for_each(|epoch| self.send_writer_messages(epoch));
@@ -423,7 +434,13 @@ impl World {
         };
         if is_damage {
             let place = &self.host_states[host];
-            let has_reason = place.is_damaged || place.has_wrong_bit || !self.lost_pages.is_empty();
+            // A tail that trims while the writer records it as a substitute has to fetch the pages again.
+            let from = message.address();
+            let may_lack_pages = matches!(message, Message::Status(_))
+                && self.coverage.event_count("substitution recorded") > 0
+                && !self.metadata.memberships[from.pg.get() as usize].is_first_in_zone(from.segment);
+            let has_reason =
+                may_lack_pages || place.is_damaged || place.has_wrong_bit || !self.lost_pages.is_empty();
             assert!(has_reason, "host {host} has a sound disk, and says {message:?}");
             self.coverage.count_event("segment found damaged");
         }

@@ -9,12 +9,12 @@ use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::SegmentId;
 
 use super::blob::{Blob, BlobRef};
+use super::dropped_nodes::UnknownPages;
 use super::entry::{EntryList, PageEntry, encode_list};
 use super::error::StoreError;
 use super::extents::BlobKind;
-use super::index::{FANOUT, IndexEdit, NodesToMove};
+use super::index::{FANOUT, IndexEdit, NodeRef, NodesToMove};
 use super::injected_bugs::StoreBug;
-use super::ranges::PageRanges;
 use super::saved_transfer::update_rows;
 use super::staging::{StagedUpdates, UpdateAction};
 use super::store::{MAX_CONCURRENT_READS, PageCounts, PageStore};
@@ -37,8 +37,8 @@ const ENTRIES_PER_YIELD: usize = 4096;
 pub(super) struct CommitBlobChanges {
     pub written_blobs: Vec<BlobRef>,
     pub obsolete: Vec<BlobRef>,
-    /// The pages below the unreadable index nodes that the commit drops.
-    pub unlisted_pages: PageRanges,
+    /// The unreadable index nodes that the commit drops.
+    pub dropped_nodes: Vec<NodeRef>,
 }
 
 impl<D: PageDevice> PageStore<D> {
@@ -97,7 +97,7 @@ impl<D: PageDevice> PageStore<D> {
     pub(super) async fn install_superblock(
         &self,
         mut next: Superblock,
-        unknown_pages: Option<PageRanges>,
+        unknown_pages: Option<UnknownPages>,
         change: CommitBlobChanges,
     ) -> Result<(), StoreError> {
         next.sequence += 1;
@@ -114,7 +114,10 @@ impl<D: PageDevice> PageStore<D> {
             self.first_superblock_slot.update(|slot| 1 - slot);
         }
         if let Some(unknown_pages) = unknown_pages {
-            self.damage.unknown_pages.replace(unknown_pages);
+            self.damage.unknown.replace(unknown_pages);
+        }
+        if !self.has_dropped_nodes() && self.damage.nodes_to_rewrite.borrow().is_empty() {
+            self.release_held_space();
         }
         self.file.extents.borrow_mut().mark_blobs_obsolete(next.sequence, change.obsolete);
         *self.current_superblock.borrow_mut() = next;
@@ -229,7 +232,7 @@ impl<D: PageDevice> PageStore<D> {
                 Err(StoreError::Full) if can_journal => self.release_written_blobs(CommitBlobChanges {
                     written_blobs: change.written_blobs.split_off(written),
                     obsolete: change.obsolete.split_off(superfluous),
-                    unlisted_pages: std::mem::take(&mut change.unlisted_pages),
+                    dropped_nodes: std::mem::take(&mut change.dropped_nodes),
                 }),
                 done => return done,
             }

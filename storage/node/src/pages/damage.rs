@@ -2,7 +2,7 @@
 //!
 //! The pages below a damaged index node are *unknown*: reading one fails, and no listing leaves it out. The commit that
 //! drops the node records those pages, and they stay unknown until a later commit replaces them or declares them
-//! absent.
+//! absent. `dropped_nodes.rs` does that if the node becomes readable again.
 //!
 //! Superblocks, inner nodes, the journal and the tables are stored twice, and are written again if a copy is damaged.
 
@@ -11,13 +11,14 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use redoubt_io::PageDevice;
-use redoubt_page::{Lsn, PAGE_BYTES, PageId};
+use redoubt_page::{PAGE_BYTES, PageId};
 
 use super::blob::BlobRef;
 use super::commit::{CommitBlobChanges, ROWS_PER_TABLE_BLOB};
-use super::entry::{EntryList, PageEntry, encode_list};
+use super::dropped_nodes::{UnknownPages, pages_below};
+use super::entry::{EntryList, encode_list};
 use super::error::StoreError;
-use super::index::NodesToMove;
+use super::index::{NodeRef, NodesToMove};
 use super::injected_bugs::StoreBug;
 use super::ranges::PageRanges;
 use super::staging::{PageUpdate, StagedUpdates, UpdateAction};
@@ -28,9 +29,9 @@ use super::superblock::Superblock;
 #[derive(Default)]
 pub(super) struct StoreDamage {
     /// The unknown pages as of the last commit. The index may still have outdated entries for them.
-    pub unknown_pages: RefCell<PageRanges>,
-    /// The offsets of the index nodes that could not be read. They are never read again, because the space of the blobs
-    /// that they list may have been reused.
+    pub unknown: RefCell<UnknownPages>,
+    /// The offsets of the index nodes that could not be read. No lookup reads them again, because the blobs that they
+    /// list may not count as live.
     pub unreadable_nodes: RefCell<BTreeSet<u64>>,
     /// The index nodes that are unreadable, or lack a second copy.
     pub nodes_to_rewrite: RefCell<NodesToMove>,
@@ -76,7 +77,7 @@ impl StagedUpdates {
 impl<D: PageDevice> PageStore<D> {
     /// Returns the pages that the last commit recorded as unknown.
     pub fn unknown_pages(&self) -> Ref<'_, PageRanges> {
-        self.damage.unknown_pages.borrow()
+        Ref::map(self.damage.unknown.borrow(), |unknown| &unknown.pages)
     }
 
     /// Whether the last commit recorded a page as unknown.
@@ -212,39 +213,44 @@ impl<D: PageDevice> PageStore<D> {
         next: &mut Superblock,
         staged: &StagedUpdates,
         change: &mut CommitBlobChanges,
-    ) -> Result<Option<PageRanges>, StoreError> {
-        let unknown = self.unknown_pages_after(staged, std::mem::take(&mut change.unlisted_pages));
+    ) -> Result<Option<UnknownPages>, StoreError> {
+        let unknown = self.unknown_pages_after(staged, std::mem::take(&mut change.dropped_nodes));
         let must_move = next.unknown_page_table.iter().any(|blob| self.is_in_victim_extent(*blob));
-        if unknown == *self.unknown_pages() && !must_move && !staged.rewrites_metadata {
+        if unknown == *self.damage.unknown.borrow() && !must_move && !staged.rewrites_metadata {
             return Ok(None);
         }
-        let row = |range: Range<u64>| (range.start, PageEntry::from_lsn(Lsn::new(range.end)));
-        let rows: EntryList = unknown.iter().map(row).collect();
-        let lists = rows.chunks(ROWS_PER_TABLE_BLOB).map(encode_list).collect();
+        let lists = unknown.to_rows().chunks(ROWS_PER_TABLE_BLOB).map(encode_list).collect();
         change.obsolete.append(&mut next.unknown_page_table);
         next.unknown_page_table = self.append_entry_lists_twice(lists, change).await?;
         Ok(Some(unknown))
     }
 
-    /// Returns the unknown pages after a commit that drops the index nodes above the pages in `unlisted`.
-    fn unknown_pages_after(&self, staged: &StagedUpdates, mut unlisted: PageRanges) -> PageRanges {
+    /// Returns the unknown pages after a commit that drops these index nodes.
+    fn unknown_pages_after(&self, staged: &StagedUpdates, mut dropped: Vec<NodeRef>) -> UnknownPages {
         if self.has_bug(StoreBug::DroppedLeafForgotten) {
-            unlisted = PageRanges::default();
+            dropped.clear();
         }
-        for range in unlisted.clone().iter() {
+        let mut unknown = self.damage.unknown.borrow().clone();
+        staged.absent_pages.iter().for_each(|range| unknown.pages.remove(range));
+        for node in dropped {
+            let range = pages_below(node);
+            let mut unlisted = PageRanges::from_iter(Some(range.clone()));
             self.journal.borrow().range(range.clone()).for_each(|(page, _)| unlisted.remove_page(*page));
-            staged.pages.range(range).for_each(|(page, _)| unlisted.remove_page(*page));
+            staged.pages.range(range.clone()).for_each(|(page, _)| unlisted.remove_page(*page));
+            unknown.pages.extend(unlisted.iter());
+            // The node's entries for the pages that were unknown already are outdated.
+            self.unknown_pages().within(range).for_each(|range| unlisted.remove(range));
+            unknown.dropped_nodes.push((node, unlisted));
         }
-        let mut unknown = self.unknown_pages().clone();
-        staged.absent_pages.iter().for_each(|range| unknown.remove(range));
-        unknown.extend(unlisted.iter().chain(staged.unknown_pages.iter()));
+        unknown.pages.extend(staged.unknown_pages.iter());
         for (page, (action, _)) in &staged.pages {
             match action {
-                UpdateAction::ReplaceEntry | UpdateAction::Remove => unknown.remove_page(*page),
-                UpdateAction::MarkUnknown => unknown.insert(*page..page + 1),
+                UpdateAction::ReplaceEntry | UpdateAction::Remove => unknown.pages.remove_page(*page),
+                UpdateAction::MarkUnknown => unknown.pages.insert(*page..page + 1),
                 UpdateAction::UpdateExisting(_) => {}
             }
         }
+        unknown.forget_changed_pages(staged);
         unknown
     }
 }

@@ -46,6 +46,10 @@ pub(super) struct ExtentAllocator {
     hole_punched_extents: BTreeSet<usize>,
     /// The page file's extents that were free when the store was opened, and so may have no disk space allocated.
     pub possibly_sparse_extents: BTreeSet<usize>,
+    /// The extents below this one may contain blobs that only a dropped index node lists (`dropped_nodes.rs`).
+    held_end: usize,
+    /// Those of them that would otherwise be free.
+    held_extents: BTreeSet<usize>,
     /// For each kind of blob in the page store, the extent that is being filled and the number of bytes used in it.
     open_extents: [Option<(usize, u64)>; 3],
     /// For each commit of the page store, oldest first: its sequence number and the stored blobs that it made obsolete.
@@ -66,6 +70,20 @@ impl ExtentAllocator {
     pub fn free_unmarked_extents(&mut self) {
         (0..self.extents.len()).for_each(|extent| self.free_if_empty(extent));
         self.possibly_sparse_extents = self.free_extents.clone();
+    }
+
+    /// Keeps the extents that exist now from becoming free.
+    pub fn hold_extents(&mut self) {
+        self.held_end = self.extents.len();
+    }
+
+    /// Ends the effect of [`Self::hold_extents`]. Returns whether that has freed any extent.
+    pub fn release_held_extents(&mut self) -> bool {
+        let has_any = !self.held_extents.is_empty();
+        self.held_end = 0;
+        self.possibly_sparse_extents.extend(&self.held_extents);
+        self.free_extents.append(&mut self.held_extents);
+        has_any
     }
 
     /// Returns the next extent of the page file to allocate disk space for: one that may be a hole in the file, and is
@@ -233,7 +251,10 @@ impl ExtentAllocator {
     }
 
     fn used_count(&self) -> usize {
-        self.extents.len() - self.free_extents.len() - self.hole_punched_extents.len()
+        self.extents.len()
+            - self.free_extents.len()
+            - self.hole_punched_extents.len()
+            - self.held_extents.len()
     }
 
     fn is_extent_open(&self, extent: usize) -> bool {
@@ -243,7 +264,8 @@ impl ExtentAllocator {
     fn free_if_empty(&mut self, extent: usize) {
         if self.extents[extent].live_bytes == 0 && !self.is_extent_open(extent) {
             self.extents[extent] = Extent::default();
-            self.free_extents.extend(Some(extent).filter(|extent| *extent > 0));
+            let empty = if extent < self.held_end { &mut self.held_extents } else { &mut self.free_extents };
+            empty.extend(Some(extent).filter(|extent| *extent > 0));
         }
     }
 

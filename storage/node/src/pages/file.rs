@@ -204,7 +204,10 @@ impl<D: PageDevice> BlobFile<D> {
                 self.extents.borrow_mut().mark_live(at);
                 return Ok(at);
             }
-            self.allocate_extents().await?;
+            match self.allocate_extents().await {
+                Err(StoreError::Full) if self.extents.borrow_mut().release_held_extents() => {}
+                allocated => allocated?,
+            }
         }
     }
 

@@ -48,7 +48,7 @@ impl Tree {
 }
 
 /// An index node's position in the tree and in the file.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct NodeRef {
     pub level: u32,
     pub number: u64,
@@ -167,9 +167,9 @@ impl<D: PageDevice> PageStore<D> {
             let kept = edited.iter().filter(|node| !node.entries.is_empty());
             let lists = kept.map(|node| encode_list(&node.entries)).collect();
             let mut written = self.append_entry_lists(lists, level > 1, change).await?.into_iter();
-            for ((number, _), EditedNode { old, unlisted_pages, entries: list }) in batch.iter().zip(edited) {
+            for ((number, _), EditedNode { old, unreadable, entries: list }) in batch.iter().zip(edited) {
                 change.obsolete.extend(old);
-                change.unlisted_pages.insert(unlisted_pages);
+                change.dropped_nodes.extend(unreadable);
                 parents
                     .push((*number, list.first().and_then(|_| written.next()).map(PageEntry::from_blob_ref)));
             }
@@ -213,11 +213,11 @@ impl<D: PageDevice> PageStore<D> {
         // An unreadable node further up is dropped when its own level is rewritten.
         let old = self.find_entry(tree, level, number).await?.entry().and_then(|entry| entry.image);
         let mut entries: BTreeMap<u64, PageEntry> = BTreeMap::new();
-        let mut unlisted_pages = 0..0;
+        let mut unreadable = None;
         if let Some(at) = old.map(|blob| NodeRef { level, number, blob }) {
             match self.read_node(tree, at, false).await? {
                 Some(node) => entries = node.iter().copied().collect(),
-                None => unlisted_pages = at.pages(tree),
+                None => unreadable = Some(at),
             }
         }
         for (key, entry) in edits {
@@ -226,7 +226,7 @@ impl<D: PageDevice> PageStore<D> {
                 None => entries.remove(key),
             };
         }
-        Ok(EditedNode { old, unlisted_pages, entries: entries.into_iter().collect() })
+        Ok(EditedNode { old, unreadable, entries: entries.into_iter().collect() })
     }
 
     /// Returns an index node's entries, or `None` if it is unreadable.
@@ -266,6 +266,7 @@ impl<D: PageDevice> PageStore<D> {
             None => {
                 self.node_cache.borrow_mut().remove(at.blob.offset);
                 self.damage.unreadable_nodes.borrow_mut().insert(at.blob.offset);
+                self.file.extents.borrow_mut().hold_extents();
             }
             // Do not cache a version 1 leaf, which takes sixteen times as much memory.
             Some(node) if should_cache && (at.level > 1 || tree.fanout() == FANOUT) => {
@@ -290,7 +291,7 @@ impl<D: PageDevice> PageStore<D> {
 struct EditedNode {
     /// The node's current location, if it exists.
     old: Option<BlobRef>,
-    /// The pages below the node if it is unreadable, and otherwise none.
-    unlisted_pages: Range<u64>,
+    /// The node, if it is unreadable.
+    unreadable: Option<NodeRef>,
     entries: EntryList,
 }

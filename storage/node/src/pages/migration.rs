@@ -85,7 +85,7 @@ impl<D: PageDevice> PageStore<D> {
             for (at, node) in nodes {
                 change.obsolete.push(at.blob);
                 let Some(node) = node else {
-                    change.unlisted_pages.insert(at.pages(old));
+                    change.dropped_nodes.push(at);
                     continue;
                 };
                 pages

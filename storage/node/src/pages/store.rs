@@ -18,6 +18,7 @@ use redoubt_protocol::SegmentId;
 use super::blob::{Blob, BlobRef, Encoding};
 use super::cleaner::GcPassProgress;
 use super::damage::StoreDamage;
+use super::dropped_nodes::UnknownPages;
 use super::entry::{EntryList, PageEntry, decode_list};
 use super::error::StoreError;
 use super::extents::ExtentAllocator;
@@ -150,9 +151,7 @@ impl<D: PageDevice> PageStore<D> {
         *store.applied_lsns.get_mut() =
             applied.iter().map(|(key, row)| (SegmentId::new(*key), row.lsn)).collect();
         let unknown = store.read_lists(&newest.unknown_page_table, "the table of unknown pages").await?;
-        let end = PageId::MAX.get() + 1;
-        *store.damage.unknown_pages.get_mut() =
-            unknown.iter().map(|(start, row)| *start..row.lsn.get().min(end)).collect();
+        *store.damage.unknown.get_mut() = UnknownPages::from_rows(&unknown);
         let journal = store.read_lists(&newest.journal, "the journal of the page index").await?;
         if journal.iter().any(|(page, _)| PageId::try_new(*page).is_none()) {
             return Err(StoreError::Lost("the journal of the page index"));
@@ -442,6 +441,9 @@ impl<D: PageDevice> PageStore<D> {
                     entry.blobs().try_for_each(&mut mark)?;
                 }
             }
+        }
+        if self.has_dropped_nodes() || !self.damage.unreadable_nodes.borrow().is_empty() {
+            extents.hold_extents();
         }
         extents.free_unmarked_extents();
         *self.file.extents.borrow_mut() = extents;

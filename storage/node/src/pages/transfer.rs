@@ -95,10 +95,6 @@ impl PageUpdate {
         if stored.is_unknown() {
             return Some(Self::unknown(stored.page));
         }
-        if stored.image.as_ref().is_some_and(|image| !image.is_compressed) {
-            // Release 0.3.0 sends every page uncompressed.
-            return to_checksummed_page(stored).as_ref().map(Self::from_full_image);
-        }
         assemble_and_verify(stored)?;
         let [image, delta] = from_wire_blobs(stored);
         Some(Self { image, delta, ..Self::discard(stored.page, stored.lsn) })

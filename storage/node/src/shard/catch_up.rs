@@ -96,7 +96,7 @@ impl<S: Storage> Shard<S> {
                 }
             }
             CatchUpAction::TryTrimmingTail(pg) => {
-                self.visit_group(pg, &mut |core| self.schedule_trim_if_useful(core))
+                self.visit_group(pg, &mut |core| self.on_tail_stalled(core))
             }
             CatchUpAction::GossipRound(round) => {
                 if round.is_multiple_of(
@@ -106,6 +106,7 @@ impl<S: Storage> Shard<S> {
                 }
                 self.request_repair_pages(round);
                 self.probe_peers_for_pages();
+                self.probe_successors(round);
             }
             CatchUpAction::WakeBackgroundWorker => self.background_loop_wakeup.set(),
         }

@@ -297,9 +297,7 @@ impl<S: Storage> Shard<S> {
                 return Ok(false);
             }
             Err(CoalesceBlocker::PinnedByTransfer) => {
-                // The pin stays while the log has room, because a receiver of release 0.6.0 starts over without it. So does
-                // a neighbour that ends its transfer behind the shard's images.
-                if self.nodes.len() == 1 && self.log.set_aside_chunk_count() > 0 || self.is_log_full() {
+                if self.should_release_pins() {
                     self.handle_catch_up_event(CatchUpEvent::SpaceNeeded);
                 }
                 self.coalesce_state.is_blocked.set(true);
@@ -349,7 +347,7 @@ impl<S: Storage> Shard<S> {
         for (pg, _, high) in chunk
             .lsn_ranges()
             .into_iter()
-            .filter(|(pg, ..)| self.is_log_only(*pg) && !self.nodes[0].is_segment_retired(*pg))
+            .filter(|(pg, ..)| self.is_log_only(*pg) && !self.is_segment_released(&self.nodes[0], *pg))
         {
             if limits.remove(&pg).is_none_or(|limit| limit.min(high) > self.applied_lsn(0, pg)) {
                 is_shed = false;
@@ -456,9 +454,12 @@ impl<S: Storage> Shard<S> {
         waiting: OutOfOrderRecords,
     ) -> Result<Option<Lsn>, CoalesceBlocker> {
         let (mut best, mut top): (Option<Lsn>, Lsn) = (None, Lsn::ZERO);
-        for node in self.nodes.iter().filter(|node| !node.is_segment_retired(pg)) {
+        for node in self.nodes.iter().filter(|node| !self.is_segment_released(node, pg)) {
             let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
             let Some(core) = by_group.get(&pg).and_then(|segment| segments.get(segment)) else { continue };
+            if core.is_removed_from_group() {
+                return Ok(Some(core.scl().min(core.max_coalescible_lsn())));
+            }
             let waits = core
                 .extents_above_scl()
                 .take_while(|(first, ..)| waiting == OutOfOrderRecords::Retained && *first <= high);
@@ -482,6 +483,9 @@ impl<S: Storage> Shard<S> {
     pub(super) fn max_safe_image_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
+        if self.keeps_retired_pages(core) {
+            return Some(core.max_coalescible_lsn());
+        }
         if core.is_removed_from_group() || core.scl() < self.max_applied_lsn(pg) {
             // The segment is behind the images, and serves nothing of the group until it has caught up completely.
             return None;
@@ -573,7 +577,7 @@ impl<S: Storage> Shard<S> {
         let node = &self.nodes[slot];
         let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
-        core.map_or(Lsn::ZERO, SegmentCore::scl)
+        core.filter(|core| !core.is_removed_from_group()).map_or(Lsn::ZERO, SegmentCore::scl)
     }
 
     pub(super) fn pg_of_page(&self, page: PageId) -> Option<PgId> {

@@ -241,14 +241,6 @@ impl<S: Storage> Node<S> {
         }
     }
 
-    /// Whether the node's segment has left its protection group, so that its records need not be kept.
-    pub(super) fn is_segment_retired(&self, pg: redoubt_page::PgId) -> bool {
-        let segment = self.segment_by_group.borrow().get(&pg).copied();
-        segment.is_some_and(|segment| {
-            self.segments.borrow().get(&segment).is_some_and(SegmentCore::is_removed_from_group)
-        })
-    }
-
     /// Adds a segment to the node. If the node has an earlier segment of the same protection group, that segment has
     /// already left the group, and is replaced.
     pub(super) fn insert_segment(&self, core: SegmentCore) {

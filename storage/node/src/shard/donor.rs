@@ -10,8 +10,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{
-    Address, CatchUpEvent, Epochs, Message, PageImages, SegmentId, SenderId, StoredPage, TransferId,
-    TransferredPages,
+    Address, CatchUpEvent, Epochs, Message, SegmentId, SenderId, StoredPage, TransferId, TransferredPages,
 };
 
 use super::Shard;
@@ -56,6 +55,10 @@ impl<S: Storage> Shard<S> {
         requested: (SegmentId, Lsn),
     ) {
         let (segment, above) = requested;
+        // A receiver asks for the records above its transfer's target. An offer would displace its request for pages.
+        if self.nodes.len() == 1 && self.catch_up.borrow().is_sending_older_changes(segment, peer, above) {
+            return;
+        }
         let mut segments = self.nodes[slot].segments.borrow_mut();
         let Some(core) = segments.get_mut(&segment) else { return };
         core.offer_page_images(to, peer, epochs, above);
@@ -131,11 +134,7 @@ impl<S: Storage> Shard<S> {
         offer: TransferredPages,
     ) -> Result<Option<TransferredPages>, ShardError> {
         let made = self.collect_page_images(slot, &offer).await?;
-        Ok(made.map(|(images, next_page)| TransferredPages {
-            images: PageImages::StoredForm(images),
-            next_page,
-            ..offer
-        }))
+        Ok(made.map(|(images, next_page)| TransferredPages { images, next_page, ..offer }))
     }
 
     /// Returns the page images for the next message to a peer that is catching up, and the page at which the following
@@ -282,6 +281,15 @@ impl<S: Storage> Shard<S> {
             ahead.changed_pages_in_log = Some((offer.read_point, Rc::clone(&pages)))
         });
         Ok(pages)
+    }
+
+    /// Whether the transfers' pins must go, given that coalescing waits for one. A receiver of release 0.6.0 starts over
+    /// without its pin, so that pin stays while the log has room. A neighbour's stays until the disk is full, because the
+    /// neighbour could otherwise end its transfer behind the shard's images.
+    pub(super) fn should_release_pins(&self) -> bool {
+        let resumes = |receiver| self.outbound_transport.resumes_transfers(receiver);
+        let is_unneeded = self.catch_up.borrow().receivers().all(resumes);
+        self.nodes.len() == 1 && (is_unneeded || self.log.set_aside_chunk_count() > 0) || self.is_log_full()
     }
 
     /// Returns the lowest LSN that one of a protection group's transfers to peers has

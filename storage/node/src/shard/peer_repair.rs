@@ -12,7 +12,7 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{
     Address, GroupMember, Message, PageReply, RepairReply, RepairRequest, RepairSource, SegmentCore,
-    SegmentId, select_peer,
+    SegmentId, SenderId, select_peer,
 };
 
 use super::Shard;
@@ -48,6 +48,8 @@ pub(super) struct PeerRepairs {
     replies: Vec<(Address, RepairReply<Page>)>,
     /// What each peer has last said about its segment, and in which round.
     sources: BTreeMap<SegmentId, (RepairSource, u64)>,
+    /// The retired segments that have offered their pages, each with its connection and the round of its last message.
+    retired_peers: BTreeMap<Address, (SenderId, u64)>,
     round: u64,
     /// The last round in which the store lost track of more pages, or a peer supplied some of them.
     last_change_round: u64,
@@ -137,14 +139,25 @@ impl<S: Storage> Shard<S> {
         let mut repairs = self.repairs.peer_repairs.borrow_mut();
         repairs.round = round;
         repairs.sources.retain(|_, (_, heard)| round <= *heard + ROUNDS_UNTIL_LOST);
+        repairs.retired_peers.retain(|_, (_, heard)| round <= *heard + ROUNDS_UNTIL_LOST);
         // The requests for a few unknown ranges cover their pages soon enough.
         if unknown.page_count() <= (MAX_RANGES_PER_ROUND * MAX_PAGES_PER_ROUND) as u64 {
             let is_covered = |page: &PageId| unknown.contains(page.get());
             repairs.wanted_pages.retain(|page, wanted| !is_covered(page) || wanted.min_lsn > Lsn::ZERO);
         }
+        let retired_peers =
+            Vec::from_iter(repairs.retired_peers.iter().map(|(to, (connection, _))| (*to, *connection)));
+        let request = |pg: PgId, pages: Range<u64>, min_lsn: Lsn| {
+            for (to, connection) in retired_peers.iter().filter(|_| round.is_multiple_of(ROUNDS_PER_CYCLE)) {
+                if to.pg == pg {
+                    self.request_pages(pg, pages.clone(), min_lsn, Peer::Connected(*connection, to.segment));
+                }
+            }
+            self.request_pages(pg, pages, min_lsn, Peer::Turn(round));
+        };
         let wanted = &repairs.wanted_pages;
         for (page, wanted) in share_of_round(wanted.iter(), wanted.len(), MAX_PAGES_PER_ROUND, round) {
-            self.request_pages(wanted.pg, page.get()..page.get() + 1, wanted.min_lsn, Peer::Turn(round));
+            request(wanted.pg, page.get()..page.get() + 1, wanted.min_lsn);
         }
         // A peer that has pages is asked for the next ones as soon as its response is stored.
         if unknown.is_empty() || round <= repairs.last_change_round + 1 {
@@ -162,7 +175,7 @@ impl<S: Storage> Shard<S> {
         });
         repairs.rounds_for_all_ranges = ranges.len().div_ceil(MAX_RANGES_PER_ROUND) as u64 * ROUNDS_PER_CYCLE;
         for (pg, pages) in share_of_round(ranges.iter(), ranges.len(), MAX_RANGES_PER_ROUND, round) {
-            self.request_pages(*pg, pages.clone(), Lsn::ZERO, Peer::Turn(round));
+            request(*pg, pages.clone(), Lsn::ZERO);
         }
     }
 
@@ -175,6 +188,7 @@ impl<S: Storage> Shard<S> {
         let Some(core) = core.filter(|core| min_lsn <= core.persisted_positions().vdl) else { return };
         let route = match peer {
             Peer::Turn(turn) => select_peer(core, turn, self),
+            Peer::Connected(connection, segment) => Some((connection, Address { pg, segment })),
             Peer::Segment(segment) => core.control_state().membership.member(segment).and_then(|member| {
                 Some((self.outbound_transport.peer_connection(member.node, pg)?, Address { pg, segment }))
             }),
@@ -186,7 +200,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    pub(super) fn on_repair_reply(&self, reply: &PageReply) {
+    pub(super) fn on_repair_reply(&self, connection: SenderId, reply: &PageReply) {
         let Some(decoded) = RepairReply::from_page_reply(reply, decompress) else { return };
         let own = self.with_single_node_segment(reply.from.pg, |core| core.control_state().page_range());
         let is_inside = |own: &Range<u64>| {
@@ -203,6 +217,11 @@ impl<S: Storage> Shard<S> {
         if let Some(source) = decoded.source {
             let round = repairs.round;
             repairs.sources.insert(reply.from.segment, (source, round));
+            let is_stranger =
+                |core: &mut SegmentCore| core.control_state().membership.member(reply.from.segment).is_none();
+            if self.with_single_node_segment(reply.from.pg, is_stranger) == Some(true) {
+                repairs.retired_peers.insert(reply.from, (connection, round));
+            }
         }
         if !decoded.ranges.is_empty() && repairs.replies.len() < MAX_WAITING_REPLIES {
             repairs.replies.push((reply.from, decoded));
@@ -262,7 +281,14 @@ impl<S: Storage> Shard<S> {
             let end = self.with_single_node_segment(peer.pg, |core| core.control_state().page_range().end);
             let next = store.unknown_pages().within(first..end.unwrap_or(first)).next();
             if let Some(pages) = next {
-                self.request_pages(peer.pg, pages, Lsn::ZERO, Peer::Segment(peer.segment));
+                let retired = self.repairs.peer_repairs.borrow().retired_peers.get(&peer).copied();
+                let connected = retired.map(|(connection, _)| Peer::Connected(connection, peer.segment));
+                self.request_pages(
+                    peer.pg,
+                    pages,
+                    Lsn::ZERO,
+                    connected.unwrap_or(Peer::Segment(peer.segment)),
+                );
             }
         }
         self.deliver_outgoing();
@@ -335,6 +361,8 @@ pub(super) enum Peer {
     /// The connected peer that has this turn.
     Turn(u64),
     Segment(SegmentId),
+    /// A segment that is no member any more, and the connection on which it has offered its pages.
+    Connected(SenderId, SegmentId),
 }
 
 /// The effects of the responses that one commit stores.

@@ -49,7 +49,7 @@ impl<S: Storage> Shard<S> {
                     self.materialise_page(work, slot, first_read.to.pg, page, first_read.read_point).await?;
                 Ok(work.run(move || apply_row_filter(page, image, &filter)).await)
             }
-            None => self.page_to_serve(work, slot, to, ReadPage { page, ..first_read }).await,
+            None => self.page_to_serve(work, slot, ReadPage { page, ..first_read }).await,
         };
         let pages = stream::iter(ReadRange::pages(first_read.page, page_mask));
         let mut pages =

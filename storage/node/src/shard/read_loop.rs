@@ -226,7 +226,7 @@ impl<S: Storage> Shard<S> {
 
     async fn serve_page(&self, slot: usize, to: SenderId, read: ReadPage) -> Result<(), ShardError> {
         // Materialise inline: the reader is waiting for this single page, and queueing would cost more than the work.
-        match self.page_to_serve(PageJobPool::RUN_INLINE, slot, to, read).await {
+        match self.page_to_serve(PageJobPool::RUN_INLINE, slot, read).await {
             Ok(image) => {
                 self.count_served_pages(1, PAGE_BYTES);
                 let reply = PageReply { from: read.to, request: read.request, image: image.into() };

@@ -226,15 +226,16 @@ impl<S: Storage> Shard<S> {
         if staged.is_empty() { Ok(()) } else { store.commit_staged(staged, &[]).await }
     }
 
-    /// Returns a segment whose pages can be removed, with its page range. That is a segment that has left its protection
-    /// group, or a log-only tail that is not fetching pages. Always `None` if several storage nodes share this shard,
+    /// Returns a segment whose pages can be removed, with its page range. That is a retired segment that has been
+    /// released (`retired.rs`), or a log-only tail that is not fetching pages. Always `None` if several storage nodes share this shard,
     /// because they also share its page images.
     fn next_segment_with_unused_pages(&self) -> Option<(SegmentId, Range<u64>)> {
         let [node] = self.nodes.as_slice() else { return None };
         let (segments, emptied) = (node.segments.borrow(), self.reclaim_state.emptied_segments.borrow());
         let is_unused = |id: SegmentId, core: &SegmentCore| {
-            core.is_removed_from_group()
-                || core.is_log_only()
+            core.is_removed_from_group() && !self.keeps_retired_pages(core)
+                || core.is_tail_segment()
+                    && core.is_log_only()
                     && !core.is_receiving_pages()
                     && node.store.borrow().saved_transfer(id).is_none()
         };
@@ -295,7 +296,7 @@ impl<S: Storage> Shard<S> {
 
     /// Runs a page store change that frees space. If the disk is full, retries it with the use of the reserved disk
     /// space allowed.
-    async fn with_disk_reserve(
+    pub(super) async fn with_disk_reserve(
         &self,
         change: impl AsyncFn() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {

@@ -199,7 +199,7 @@ impl<S: Storage> Shard<S> {
 
     /// Whether a group's records up to `lsn` are in the durable page images of each node that needs them.
     pub(super) fn is_group_coalesced(&self, pg: PgId, lsn: Lsn) -> bool {
-        self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.is_segment_retired(pg)).all(
+        self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !self.is_segment_released(node, pg)).all(
             |node| {
                 let segment = node.segment_by_group.borrow().get(&pg).copied();
                 segment.is_none_or(|segment| node.store.borrow().applied_lsn(segment) >= lsn)

@@ -11,6 +11,7 @@ use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SharedBytes};
 use super::Shard;
 use super::lost_stores::LostStoreState;
 use super::materialise::MaterialiseError;
+use super::passing_faults::PassingFaults;
 use super::peer_repair::PeerRepairs;
 use super::scrub::ScrubProgress;
 use crate::error::ShardError;
@@ -31,6 +32,9 @@ pub(super) struct RepairState {
     pub(super) scrub: Cell<ScrubProgress>,
     pub(super) peer_repairs: RefCell<PeerRepairs>,
     pub(super) lost_stores: RefCell<LostStoreState>,
+    pub(super) passing_faults: PassingFaults,
+    /// Whether a retired segment may have learnt that its pages are not needed any more.
+    pub(super) is_release_due: Cell<bool>,
     /// The periodic tick in which the stores' unknown pages were last looked for in the other stores.
     pub(super) last_store_repair_tick: Cell<Option<u64>>,
     /// The periodic tick in which writers were last told of missing data.
@@ -162,6 +166,7 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn repair(&self) -> Result<(), ShardError> {
         self.rebuild_lost_stores().await?;
         self.repair_stores().await?;
+        self.restore_dropped_pages().await?;
         let damage = std::mem::take(&mut *self.repairs.damage.borrow_mut());
         for (slot, pg, found) in damage.blocks {
             self.repair_block(slot, pg, &found).await?;
@@ -173,6 +178,7 @@ impl<S: Storage> Shard<S> {
         let unknown_count = self.usable_stores().map(|(_, store)| store.unknown_pages().page_count()).sum();
         self.update_counters(|counters| counters.unknown_pages = unknown_count);
         self.remove_replaced_stores().await?;
+        self.release_retired_segments().await?;
         self.mark_repaired_segments_clean();
         Ok(())
     }

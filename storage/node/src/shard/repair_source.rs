@@ -54,9 +54,11 @@ impl<S: Storage> Shard<S> {
         {
             let status = core.status(RequestId::new(0));
             let own = core.control_state().page_range();
-            let has_pages = status.is_undamaged && !core.is_log_only() && status.from == read.to;
-            let has_all_pages =
-                has_pages && node.store.borrow().unknown_pages().within(own.clone()).next().is_none();
+            let stores_pages = !core.is_log_only() || self.keeps_retired_pages(core);
+            let has_pages = status.is_undamaged && stores_pages && status.from == read.to;
+            let has_all_pages = has_pages
+                && !core.is_removed_from_group()
+                && node.store.borrow().unknown_pages().within(own.clone()).next().is_none();
             let scl = status.scl;
             reply.source = Some(RepairSource { scl, has_all_pages });
             reply.complete_lsn = core.max_coalescible_lsn().max(request.min_lsn);
@@ -65,7 +67,7 @@ impl<S: Storage> Shard<S> {
             }
         }
         if !pages.is_empty() {
-            match self.add_repair_pages(slot, to, read, pages, &mut reply).await {
+            match self.add_repair_pages(slot, read, pages, &mut reply).await {
                 Ok(()) => {}
                 // A read error may affect only this location. The requester will try another peer.
                 Err(MaterialiseError::Shard(ShardError::Log(LogError::ReadFailed(_)))) => reply.pages.clear(),
@@ -80,7 +82,6 @@ impl<S: Storage> Shard<S> {
     async fn add_repair_pages(
         &self,
         slot: usize,
-        to: SenderId,
         read: ReadPage,
         pages: Range<u64>,
         reply: &mut RepairReply<Vec<u8>>,
@@ -89,7 +90,7 @@ impl<S: Storage> Shard<S> {
         let (existing, mut readable) = self.list_repair_pages(slot, read, pages, read_point).await?;
         let work = &self.handle.page_job_pool;
         let serve = async |page: PageId| {
-            (page, self.page_to_serve(work, slot, to, ReadPage { page, read_point, ..read }).await)
+            (page, self.page_to_serve(work, slot, ReadPage { page, read_point, ..read }).await)
         };
         let mut served = stream::iter(existing).map(serve).buffered(MAX_CONCURRENT_PAGE_READS);
         while let Some((page, bytes)) = served.next().await {

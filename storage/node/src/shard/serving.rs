@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, PgId, RecordRef};
-use redoubt_protocol::{ReadPage, SenderId};
+use redoubt_protocol::ReadPage;
 
 use super::Shard;
 use super::materialise::MaterialiseError;
@@ -18,13 +18,10 @@ impl<S: Storage> Shard<S> {
         &self,
         work: &PageJobPool,
         slot: usize,
-        to: SenderId,
         read: ReadPage,
     ) -> Result<Vec<u8>, MaterialiseError> {
         let (pg, page, upto) = (read.to.pg, read.page, read.read_point);
-        if self.outbound_transport.supports_page_parts(to)
-            && let Some(parts) = self.encode_stored_page_and_records(slot, pg, page, upto).await
-        {
+        if let Some(parts) = self.encode_stored_page_and_records(slot, pg, page, upto).await {
             self.update_counters(|counters| counters.pages_served_in_stored_form += 1);
             return Ok(parts);
         }

@@ -33,7 +33,8 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn is_log_only(&self, pg: PgId) -> bool {
-        self.with_single_node_segment(pg, |core| core.is_log_only()) == Some(true)
+        self.with_single_node_segment(pg, |core| core.is_log_only() && !self.keeps_retired_pages(core))
+            == Some(true)
     }
 
     pub(super) fn is_in_log_only_segment(&self, page: PageId) -> bool {
@@ -49,7 +50,15 @@ impl<S: Storage> Shard<S> {
         });
     }
 
-    pub(super) fn schedule_trim_if_useful(&self, core: &SegmentCore) {
+    /// Tells a stalled tail segment whether the disk lets it wait any longer for another tail to substitute.
+    pub(super) fn on_tail_stalled(&self, core: &mut SegmentCore) {
+        let free_bytes = self.storage.disk_reserve().and_then(|reserve| reserve.free_bytes());
+        let is_short = free_bytes.is_some_and(|free_bytes| free_bytes < self.log.bytes_beyond_size() / 2);
+        core.set_must_substitute(is_short || self.is_log_full());
+        self.schedule_trim_if_useful(core);
+    }
+
+    fn schedule_trim_if_useful(&self, core: &SegmentCore) {
         if self.trim_target_lsn(core).is_some() {
             self.coalesce_state.request_tail_segment_trim();
             self.background_loop_wakeup.set();

@@ -81,9 +81,12 @@ impl<S: Storage> Shard<S> {
             // A log-only tail that has saved some pages of a transfer will serve them once it has all.
             let has_transfer =
                 |core: &SegmentCore| store.saved_transfer(core.control_state().address.segment).is_some();
-            let storing = segments
-                .values()
-                .filter(|core| self.nodes.len() > 1 || !core.is_log_only() || has_transfer(core));
+            let storing = segments.values().filter(|core| {
+                self.nodes.len() > 1
+                    || !core.is_log_only()
+                    || has_transfer(core)
+                    || self.keeps_retired_pages(core)
+            });
             storing.for_each(|core| unneeded.remove(core.control_state().page_range()));
         }
         if unneeded.is_empty() {
@@ -150,7 +153,8 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Whether coalescing may record a page as unknown and drop its records, rather than wait for a repair. It may if
-    /// the log is nearly full, no store can read the page, and no peer can need the records from this log.
+    /// the log is nearly full, no store can read the page, and no peer can need the records from this log. Without peers,
+    /// it first waits for the fault to pass.
     pub(super) async fn may_give_up_page(&self, page: PageId, target: PageImageLsnTarget) -> bool {
         let is_short = self.is_log_full()
             || self.log.available_chunk_count() <= RESERVED_CHUNKS + 2
@@ -167,10 +171,14 @@ impl<S: Storage> Shard<S> {
         // An empty segment is filled with pages, not with records.
         let is_served = |scl: Lsn| scl >= target.min_lsn || scl == Lsn::ZERO;
         let has_records = |segment| repairs.source(segment).is_some_and(|source| is_served(source.scl));
-        let do_peers_have_records =
-            |core: &mut SegmentCore| full_peers(core).all(|peer| has_records(peer.segment));
-        self.with_single_node_segment(target.pg, do_peers_have_records)
-            .unwrap_or(!self.outbound_transport.has_remote_peers())
+        let do_peers_have_records = |core: &mut SegmentCore| {
+            full_peers(core).map(|peer| has_records(peer.segment)).reduce(|all, has| all && has)
+        };
+        match self.with_single_node_segment(target.pg, do_peers_have_records) {
+            Some(Some(do_all_have_them)) => do_all_have_them,
+            None if self.outbound_transport.has_remote_peers() => false,
+            _ => self.has_waited_for_unbuildable_pages(),
+        }
     }
 
     /// Whether a page transfer should tell its receiver that a page is unknown, rather than wait for a repair.
@@ -202,7 +210,7 @@ impl<S: Storage> Shard<S> {
                 let status = core.status(RequestId::new(0));
                 let lacks_pages =
                     store.unknown_pages().within(core.control_state().page_range()).next().is_some();
-                if lacks_pages || !status.is_undamaged {
+                if lacks_pages || !status.is_undamaged || core.is_full_segment_without_pages() {
                     for writer in self.handle.connected_senders() {
                         self.outgoing.borrow_mut().push(writer, missing_data_notice(status.from));
                     }

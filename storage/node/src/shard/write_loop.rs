@@ -218,7 +218,7 @@ impl<S: Storage> Shard<S> {
                 self.reject_unknown_segment(from, to)
             }
             Message::CreateSegment(create) => self.create_segment(from, *create),
-            Message::PageReply(reply) => self.on_repair_reply(&reply),
+            Message::PageReply(reply) => self.on_repair_reply(from, &reply),
             Message::ReadPage(read) if RepairRequest::from_read(&read).is_some() => {
                 self.decline_repair_read(from, &read)
             }

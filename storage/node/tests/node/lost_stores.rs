@@ -1,7 +1,10 @@
 //! Tests that a page store which lacks recycled records is never trusted again, however often the shard restarts.
 
-use redoubt_io::block_on;
+use redoubt_io::{Storage, block_on};
 use redoubt_node::image_offsets;
+use redoubt_node::pages::damage::Structure;
+use redoubt_node::pages::store::{PageStore, StoreOptions};
+use redoubt_page::PageId;
 
 use crate::log_recycling::{LONG_ITEM_BYTES, store_file};
 use crate::nodes::{ShardHarness, all_nodes};
@@ -84,7 +87,12 @@ fn a_store_is_rebuilt_without_a_page_that_nobody_has_and_keeps_its_old_file() {
     nodes.storage.damage(&file, 0, &intact);
     restart_and_check_page(&mut nodes, 4, 7);
     // A record for the lost page does not stop the log.
-    change_page_and_wrap_log(&mut nodes, 6);
+    nodes.append_record(6, 100, &all_nodes(), true);
+    for second in 1..800 {
+        nodes.append_record(second % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+        nodes.tick(second);
+    }
+    change_page_and_wrap_log(&mut nodes, 7);
     restart_and_check_page(&mut nodes, 5, 7);
     assert_eq!(nodes.counters().unknown_pages, 3);
     assert!(nodes.storage.durable_contents(&file).is_some());
@@ -216,4 +224,47 @@ fn startup_never_gives_up_a_store() {
     restart_with_new_epoch(&mut nodes, 3);
     assert_eq!(nodes.counters().unreadable_stores, 0);
     nodes.check_page(0, 7);
+}
+
+/// The log is written several times over while the only copy of a page, or of the leaf that lists it, is unreadable.
+#[test]
+fn a_passing_read_fault_costs_a_lone_node_no_page() {
+    for structure in [Structure::Leaf, Structure::Page] {
+        let mut nodes = ShardHarness::with_one_copy(6);
+        let write_other_pages = |nodes: &mut ShardHarness| {
+            (0..3000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
+        };
+        [6, 7].into_iter().for_each(|page| nodes.append_record(page, 100, &[0], true));
+        write_other_pages(&mut nodes);
+        nodes.storage.kill(0);
+        let file = store_file(&nodes, 0);
+        let id = u64::from_str_radix(&file[file.len() - 16..], 16).expect("an ID");
+        let device = block_on(nodes.storage.open_pages(&file)).expect("it exists");
+        let store = block_on(PageStore::open(device, id, StoreOptions::default())).expect("intact");
+        let offset = match structure {
+            Structure::Leaf => {
+                let structures = block_on(store.structures()).expect("intact");
+                structures.into_iter().find(|(kind, _)| *kind == structure).expect("a tree").1.start
+            }
+            _ => {
+                block_on(store.entry(PageId::new(7)))
+                    .ok()
+                    .flatten()
+                    .and_then(|entry| entry.image)
+                    .expect("stored")
+                    .offset
+            }
+        };
+        let byte = nodes.storage.durable_contents(&file).expect("it exists")[offset as usize];
+        nodes.storage.damage(&file, offset, &[!byte]);
+        restart_with_new_epoch(&mut nodes, 3);
+        nodes.append_record(7, 100, &[0], true);
+        write_other_pages(&mut nodes);
+        restart_with_new_epoch(&mut nodes, 4);
+        nodes.storage.damage(&file, offset, &[byte]);
+        (1..4).for_each(|second| nodes.tick(second));
+        nodes.send_vdl_and_read_floor(&[0]);
+        [0, 6, 7].into_iter().for_each(|page| nodes.check_page(0, page));
+        assert_eq!(nodes.counters().unknown_pages, 0, "{structure:?}");
+    }
 }

@@ -23,9 +23,9 @@ use redoubt_page::{
 };
 use redoubt_protocol::{
     Address, Append, BatchBuilder, CreateSegment, Epochs, GapFill, GapFillSender, GroupMember, ImageRequest,
-    Membership, Message, NodeId, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch, RequestId,
-    Seal, SegmentId, SenderId, Status, StatusRequest, TransferredPages, TruncationHistory, VolumeId,
-    WriteHistory, Zone,
+    Membership, Message, NodeId, RangeReplyFormat, ReadPage, ReadRange, RecordBatch, RequestId, Seal,
+    SegmentId, SenderId, Status, StatusRequest, TransferredPages, TruncationHistory, VolumeId, WriteHistory,
+    Zone,
 };
 
 use crate::poll::{expect_ready, poll_once};
@@ -34,7 +34,6 @@ use crate::poll::{expect_ready, poll_once};
 pub const NODES: u16 = 6;
 const PG: PgId = PgId::new(0);
 const WRITER: SenderId = SenderId::new(1);
-const OLD_RELEASE_READER: SenderId = SenderId::new(2);
 
 type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
@@ -44,10 +43,6 @@ pub struct CollectingOutbound(pub Rc<RefCell<Vec<Message>>>);
 impl OutboundTransport for CollectingOutbound {
     fn deliver(&self, _to: SenderId, messages: &mut Vec<Message>) {
         self.0.borrow_mut().append(messages);
-    }
-
-    fn supports_page_parts(&self, to: SenderId) -> bool {
-        to != OLD_RELEASE_READER
     }
 }
 
@@ -128,6 +123,20 @@ impl ShardHarness {
         local_node_count: u16,
         change: impl FnOnce(&mut ShardOptions),
     ) -> ShardHarness {
+        Self::with_members(chunks, local_node_count, NODES, change)
+    }
+
+    /// Like `new`, but the group has only one segment.
+    pub fn with_one_copy(chunks: u64) -> ShardHarness {
+        Self::with_members(chunks, 1, 1, |_| ())
+    }
+
+    fn with_members(
+        chunks: u64,
+        local_node_count: u16,
+        member_count: u16,
+        change: impl FnOnce(&mut ShardOptions),
+    ) -> ShardHarness {
         let mut options = ShardOptions {
             log_bytes: chunks << 20,
             chunk_bytes: 1 << 20,
@@ -142,7 +151,7 @@ impl ShardHarness {
             cipher: None,
         };
         change(&mut options);
-        let members = (0..NODES).map(|node| GroupMember {
+        let members = (0..member_count).map(|node| GroupMember {
             segment: address(usize::from(node)).segment,
             node: NodeId::new(node),
             zone: Zone::new((node % 3) as u8),
@@ -156,7 +165,7 @@ impl ShardHarness {
             handle: ShardHandle::new(),
             outbound: CollectingOutbound::default(),
             shard_future: Box::pin(async { Ok(()) }),
-            membership: Arc::new(membership.expect("six equal members")),
+            membership: Arc::new(membership.expect("equal members")),
             epoch: VolumeEpoch::new(1),
             pages: BTreeMap::new(),
             records: Vec::new(),
@@ -247,11 +256,6 @@ impl ShardHarness {
 
     /// Returns a message in which a peer sends a node the writer's version of all pages.
     pub fn transfer_of_all_pages(&self, node: usize) -> Message {
-        let mut bytes = Vec::new();
-        for (id, mut page) in self.pages.clone() {
-            page.set_checksum(id);
-            bytes.extend_from_slice(page.bytes());
-        }
         Message::TransferredPages(TransferredPages {
             to: address(node),
             from: address(node + 1).segment,
@@ -262,7 +266,7 @@ impl ShardHarness {
             changed_after_lsn: Lsn::ZERO,
             first_page: PageId::new(0),
             next_page: None,
-            images: PageImages::FullImages(bytes.into()),
+            images: self.pages.values().cloned().map(redoubt_node::pages::transfer::to_stored_page).collect(),
         })
     }
 
@@ -520,7 +524,7 @@ fn creating_a_segment_does_not_replace_one_that_has_records() {
 }
 
 #[test]
-fn a_reader_of_an_older_release_gets_whole_pages() {
+fn a_stored_page_is_sent_in_parts() {
     let mut nodes = ShardHarness::new(12);
     nodes.append_record(7, 100, &all_nodes(), true);
     while nodes.counters().chunks_recycled == 0 {
@@ -535,25 +539,23 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
         read_point: at,
         pg_tail: at,
     };
-    for from in [WRITER, OLD_RELEASE_READER] {
-        for read in [
-            Message::ReadPage(first_read),
-            Message::ReadRange(ReadRange {
-                first_page_request: first_read,
-                page_mask: 1,
-                filter: None,
-                reply_format: RangeReplyFormat::Pages,
-            }),
-        ] {
-            nodes.handle.send(from, read);
-            nodes.run_until_idle();
-            let bytes = match &nodes.responses[..] {
-                [Message::PageReply(reply)] => reply.image.len(),
-                [Message::RangeReply(reply)] => reply.encoded_pages.len() - size_of::<u16>(),
-                other => panic!("{other:?}"),
-            };
-            assert_eq!(bytes == redoubt_page::PAGE_BYTES, from == OLD_RELEASE_READER, "{bytes} bytes");
-        }
+    for read in [
+        Message::ReadPage(first_read),
+        Message::ReadRange(ReadRange {
+            first_page_request: first_read,
+            page_mask: 1,
+            filter: None,
+            reply_format: RangeReplyFormat::Pages,
+        }),
+    ] {
+        nodes.handle.send(WRITER, read);
+        nodes.run_until_idle();
+        let bytes = match &nodes.responses[..] {
+            [Message::PageReply(reply)] => reply.image.len(),
+            [Message::RangeReply(reply)] => reply.encoded_pages.len() - size_of::<u16>(),
+            other => panic!("{other:?}"),
+        };
+        assert!(bytes < redoubt_page::PAGE_BYTES, "{bytes} bytes");
     }
 }
 
@@ -572,7 +574,7 @@ fn harness_with_stalled_transfer() -> ShardHarness {
         changed_after_lsn: Lsn::ZERO,
         first_page: PageId::new(0),
         next_page: Some(PageId::new(4)),
-        images: PageImages::StoredForm(Vec::new()),
+        images: Vec::new(),
     }));
     nodes
 }

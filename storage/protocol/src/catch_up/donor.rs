@@ -50,6 +50,8 @@ enum DonorState {
 #[derive(Debug)]
 struct OutgoingTransfer {
     state: DonorState,
+    /// The connection on which the last request arrived.
+    receiver: SenderId,
     /// The LSN as of which the receiving segment has most recently requested the pages.
     read_point: Lsn,
     /// Whether `read_point` is pinned between two requests.
@@ -86,6 +88,15 @@ impl OutgoingTransfers {
         self.transfers.keys().map(|id| id.pg)
     }
 
+    pub(super) fn receivers(&self) -> impl Iterator<Item = SenderId> {
+        self.transfers.values().map(|donation| donation.receiver)
+    }
+
+    pub(super) fn changed_after_lsn(&self, donor: SegmentId, receiver: Address) -> Option<Lsn> {
+        let id = TransferId { pg: receiver.pg, donor, receiver: receiver.segment };
+        self.transfers.get(&id).map(|donation| donation.changed_after_lsn)
+    }
+
     pub(super) fn min_transfer_lsn(&self, pg: PgId) -> Option<Lsn> {
         let pins =
             self.transfers.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pinned_lsn());
@@ -106,14 +117,15 @@ impl OutgoingTransfers {
         let donation = self
             .transfers
             .entry(TransferId::from_message(&request))
-            .or_insert(OutgoingTransfer::new(&request));
+            .or_insert(OutgoingTransfer::new(to, &request));
         let pin = donation.pinned_lsn();
         // A later read point alone starts no new transfer, so a repeated request is still recognised.
         if donation.changed_after_lsn != request.changed_after_lsn {
             let state = core::mem::replace(&mut donation.state, DonorState::AwaitingRequest);
-            *donation = OutgoingTransfer { state, ..OutgoingTransfer::new(&request) };
+            *donation = OutgoingTransfer { state, ..OutgoingTransfer::new(to, &request) };
         }
         donation.read_point = request.read_point;
+        donation.receiver = to;
         donation.is_pinned = true;
         donation.first_page = donation.first_page.min(request.first_page);
         donation.expires_at_ms = now_ms + TRANSFER_TIMEOUT_MS;
@@ -171,8 +183,9 @@ impl OutgoingTransfers {
 }
 
 impl OutgoingTransfer {
-    fn new(request: &TransferredPages) -> Self {
+    fn new(receiver: SenderId, request: &TransferredPages) -> Self {
         Self {
+            receiver,
             state: DonorState::AwaitingRequest,
             read_point: request.read_point,
             is_pinned: true,

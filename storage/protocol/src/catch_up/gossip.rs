@@ -138,7 +138,9 @@ impl Gossip {
                 if !core.is_removed_from_group()
                     && (is_missing_records(core)
                         || core.is_receiving_pages()
-                        || core.must_query_full_segments())
+                        || core.must_query_full_segments()
+                        || core.has_substitution_offer()
+                        || core.is_full_segment_without_pages())
                 {
                     *until_ms = now_ms + IDLE_AFTER_MS;
                 }

@@ -190,6 +190,12 @@ impl TransferReceiver {
         {
             self.retry_limit.on_response(message.from);
         }
+        if own.bugs.has(InjectedBug::TransferNeedsItsPin) {
+            self.saved = None;
+            self.transfer.take_if(|transfer| {
+                transfer.expects_more_pages() && message.read_point > transfer.target.read_point
+            });
+        }
         if is_first && self.handle_additional_offer(from, message) {
             return PageTransferAction::SendDuePageRequests;
         }
@@ -521,7 +527,6 @@ mod tests {
     use redoubt_page::{MembershipEpoch, PgId, VolumeEpoch};
 
     use super::*;
-    use crate::stored_page::PageImages;
 
     /// Test helper: commits a page transfer to a segment that has 100 pages, and whose page images include the records
     /// up to LSN 5.
@@ -546,7 +551,7 @@ mod tests {
             changed_after_lsn: Lsn::new(above),
             first_page: PageId::new(0),
             next_page: next_page.map(PageId::new),
-            images: PageImages::StoredForm(Vec::new()),
+            images: Vec::new(),
         };
         let mut transfer = IncomingTransfer::new(&message, SenderId::new(1), 0..100);
         transfer.accept(&own, SenderId::new(1), &message);

@@ -167,6 +167,7 @@ impl MembershipCore {
         match waiting.map(|change| &mut change.kind) {
             Some(ChangeKind::Replacement(core)) => core.on_published(),
             Some(ChangeKind::Repair(repair)) => repair.is_published = true,
+            Some(ChangeKind::Substitution { is_published, .. }) => *is_published = true,
             None => {}
         }
     }

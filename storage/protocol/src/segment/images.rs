@@ -9,7 +9,6 @@ use crate::catch_up::receiver::{PageTransferAction, ReceivingSegment, TransferTa
 use crate::catch_up::{PageTransferProgress, SavedTransfer};
 use crate::history::TruncationHistory;
 use crate::ids::SegmentId;
-use crate::stored_page::{PageImages, StoredPage};
 use redoubt_page::PageId;
 
 impl SegmentCore {
@@ -63,7 +62,7 @@ impl SegmentCore {
             changed_after_lsn: ask.changed_after_lsn,
             first_page: ask.first_page,
             next_page: None,
-            images: PageImages::StoredForm(Vec::new()),
+            images: Vec::new(),
         };
         self.queue_output(SegmentOutput::ServeImages { reply_to, response });
     }
@@ -104,11 +103,9 @@ impl SegmentCore {
         if let Err(reason) = self.check_gap_fill_epochs(message.epochs, message.source) {
             return self.reject(from, RequestId::new(0), reason);
         }
-        let Some(images) =
-            message.images.to_stored().filter(|images| self.are_images_valid(&message, images))
-        else {
+        if !self.are_images_valid(&message) {
             return self.reject(from, RequestId::new(0), RejectReason::BadRecords);
-        };
+        }
         if self.is_out_of_space {
             return self.reject(from, RequestId::new(0), RejectReason::OutOfSpace);
         }
@@ -133,7 +130,7 @@ impl SegmentCore {
                     start,
                     pages,
                     max_lsn,
-                    images,
+                    images: message.images,
                     progress,
                 }));
                 if is_last {
@@ -152,7 +149,7 @@ impl SegmentCore {
             page_range: self.durable_control.page_range(),
             scl: self.record_links.scl(),
             coalesced_lsn: self.coalesced_lsn,
-            is_tail_segment: self.is_tail_segment(),
+            is_tail_segment: self.needs_all_pages(),
             must_replace_full_segment: self.must_replace_full_segment(),
             bugs: self.bugs,
         }
@@ -212,11 +209,11 @@ impl SegmentCore {
     }
 
     /// Whether the message and its page images are valid, meaning that a correct peer could have sent them.
-    fn are_images_valid(&self, message: &TransferredPages, images: &[StoredPage]) -> bool {
+    fn are_images_valid(&self, message: &TransferredPages) -> bool {
         let pages = self.durable_control.page_range();
         let end = message.next_page.map_or(pages.end, PageId::get);
         let in_range = pages.contains(&message.first_page.get()) && end <= pages.end;
-        let are_inside = images.iter().all(|image| image.page.get() < end);
+        let are_inside = message.images.iter().all(|image| image.page.get() < end);
         // Also check a history that is still being flushed, so that LSNs which it truncates do not become the segment's
         // base.
         let histories = [&self.durable_control.history, &self.newest_control.history];
@@ -242,7 +239,7 @@ impl SegmentCore {
     pub(crate) fn is_transfer_closing_gap(&self) -> bool {
         self.transfer_receiver
             .target()
-            .is_some_and(|target| !self.is_tail_segment() || target.pg_tail > self.record_links.scl())
+            .is_some_and(|target| !self.needs_all_pages() || target.pg_tail > self.record_links.scl())
     }
 
     fn begin_page_transfer_commit(&mut self, own: &ReceivingSegment) {

@@ -17,6 +17,14 @@ impl SegmentCore {
         self.durable_control.join_lsn().is_none()
     }
 
+    /// Whether the segment has been removed from its group, but has stored pages and has not been made log-only.
+    pub fn is_retired_with_pages(&self) -> bool {
+        self.is_removed_from_group()
+            && !self.tail_state.is_log_only
+            && self.coalesced_lsn > Lsn::ZERO
+            && !self.bugs.has(InjectedBug::RetiredPagesRemovedEarly)
+    }
+
     /// Builds a request that checks whether a peer still considers this segment a member of the protection group. While
     /// the segment waits for a recovery to finish, it sends this instead of requesting missing records with
     /// `gap_request`.

@@ -66,7 +66,8 @@ impl SegmentCore {
     }
 
     pub(super) fn send_status(&mut self, to: SenderId, request: RequestId) {
-        let status = self.status(request);
+        let mut status = self.status(request);
+        status.is_undamaged &= !self.is_full_segment_without_pages();
         self.send(to, Message::Status(status));
     }
 

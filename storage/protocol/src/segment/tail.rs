@@ -1,8 +1,8 @@
 //! Tail segments (SIGMOD 2018, section 4.2; rules 18 and 19).
 //!
 //! A tail segment *trims* the records that every full segment has, without making page images of them, and is
-//! *log-only* from then on. If it is stuck because a full segment is down, it *substitutes* for that segment: it
-//! fetches all pages from a peer, and keeps images until it can trim again.
+//! *log-only* from then on. If it is stuck because a full segment is down, one tail *substitutes* for that segment: it
+//! fetches all pages from a peer, and keeps images until it can trim again (`substitution.rs`).
 
 use alloc::collections::BTreeMap;
 use redoubt_page::PageId;
@@ -18,7 +18,11 @@ const PEER_RESPONSE_TIMEOUT_MS: u64 = 400;
 
 #[derive(Debug, Default)]
 pub(super) struct TailState {
-    is_log_only: bool,
+    pub(super) is_log_only: bool,
+    /// For each peer, the number of status requests that were sent since its last response.
+    pub(super) unanswered_rounds: BTreeMap<SegmentId, u32>,
+    pub(super) must_substitute: bool,
+    pub(super) next_offer_ms: u64,
     /// For each full (page-storing) segment, the LSN that it last reported. It has all records up to that LSN, and no
     /// recovery can truncate them.
     full_segment_lsns: BTreeMap<SegmentId, Lsn>,
@@ -89,6 +93,11 @@ impl SegmentCore {
             && !self.is_removed_from_group()
     }
 
+    /// Whether a transfer must bring the segment all pages, because it cannot build on its own.
+    pub(super) fn needs_all_pages(&self) -> bool {
+        self.is_tail_segment() || self.is_full_segment_without_pages()
+    }
+
     /// Whether the segment stores only log records and cannot build pages. This is so once it has dropped records or
     /// was removed from its protection group.
     pub fn is_log_only(&self) -> bool {
@@ -105,7 +114,8 @@ impl SegmentCore {
     /// the coalesced LSN. The LSN need not belong to one of the segment's records. Call `on_coalesced` once the records
     /// are durably dropped.
     pub fn trimmable_lsn(&self) -> Option<Lsn> {
-        Some(self.tail_state.trimmable_lsn).filter(|upto| *upto > self.coalesced_lsn)
+        Some(self.tail_state.trimmable_lsn)
+            .filter(|upto| *upto > self.coalesced_lsn && self.is_tail_segment())
     }
 
     /// Whether this tail (log-only) segment is stalled. It then cannot continue until it is allowed to drop old
@@ -120,28 +130,36 @@ impl SegmentCore {
     /// Reports that the log of this tail (log-only) segment is out of space, and that its records may not be dropped
     /// yet.
     pub fn on_log_full(&mut self) {
-        let substitution = self
-            .tail_state
-            .stall
-            .filter(|_| self.is_tail_segment_stalled())
-            .map_or(SubstitutionState::TimerNotStarted, |stuck| stuck.substitution);
-        self.tail_state.stall =
-            Some(TailSegmentStall { coalesced_lsn: self.coalesced_lsn, scl: None, substitution });
+        if !self.is_tail_segment_stalled() {
+            let substitution = SubstitutionState::TimerNotStarted;
+            self.tail_state.stall =
+                Some(TailSegmentStall { coalesced_lsn: self.coalesced_lsn, scl: None, substitution });
+        }
     }
 
-    /// Handles a full segment's response to this tail segment's status request.
+    /// Returns the LSN up to which all full segments have reported that they have the records.
+    pub(super) fn lsn_held_by_full_segments(&self) -> Lsn {
+        let all = self
+            .full_segments()
+            .map(|full| self.tail_state.full_segment_lsns.get(&full).copied().unwrap_or_default());
+        if self.bugs.has(InjectedBug::TailDropsRecordsOnOneFullSegment) { all.max() } else { all.min() }
+            .unwrap_or_default()
+    }
+
+    /// Handles a peer's response to this tail segment's status request.
     pub fn on_peer_status(&mut self, status: &Status) {
+        self.tail_state.unanswered_rounds.remove(&status.from.segment);
         if !self.is_tail_segment() || !self.full_segments().any(|full| full == status.from.segment) {
+            return;
+        }
+        // A substitute may still trim until it has learnt that it counts as a full segment.
+        let membership = &self.durable_control.membership;
+        if status.membership_epoch < membership.epoch() && !membership.is_first_in_zone(status.from.segment) {
             return;
         }
         let held = if status.is_undamaged { status.scl.min(status.persisted_vdl) } else { Lsn::ZERO };
         self.tail_state.full_segment_lsns.insert(status.from.segment, held);
-        let all = self
-            .full_segments()
-            .map(|full| self.tail_state.full_segment_lsns.get(&full).copied().unwrap_or_default());
-        let held =
-            if self.bugs.has(InjectedBug::TailDropsRecordsOnOneFullSegment) { all.max() } else { all.min() }
-                .unwrap_or_default();
+        let held = self.lsn_held_by_full_segments();
         // A later writer's record must not be acknowledged to an earlier writer.
         let imaged =
             (status.history_epoch <= self.durable_control.history.epoch()).then_some(status.coalesced_lsn);
@@ -158,7 +176,7 @@ impl SegmentCore {
     /// Whether this is a tail segment that needs to query the full segments' progress, because it is stalled or has
     /// records that it may not drop yet.
     pub fn must_query_full_segments(&self) -> bool {
-        self.is_tail_segment()
+        self.needs_all_pages()
             && (self.is_tail_segment_stalled()
                 || self.tail_state.trimmable_lsn.max(self.coalesced_lsn) < self.received_positions.pg_tail)
     }
@@ -167,32 +185,60 @@ impl SegmentCore {
     /// connection, send it there, and a recovery will relay it. Send the others directly to the segment that they
     /// address.
     pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
-        self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_segment_stalled());
-        let turn =
-            self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.poll_next_peer_to_ask(now_ms));
-        if !self.must_query_full_segments() {
-            return Vec::new();
+        if self.is_full_segment_without_pages() {
+            self.on_log_full();
         }
-        let ask = |segment| StatusRequest {
-            to: Address { segment, ..self.durable_control.address },
-            request: RequestId::new(0),
+        let is_stalled = self.is_tail_segment_stalled() && self.needs_all_pages();
+        self.tail_state.stall = self.tail_state.stall.filter(|_| is_stalled);
+        let turn = self.poll_substitution(now_ms);
+        let mut requests = Vec::from_iter(self.take_substitution_offer(now_ms));
+        if !self.must_query_full_segments() {
+            return requests;
+        }
+        let own = self.durable_control.address;
+        let membership = &self.durable_control.membership;
+        // A stalled tail also needs to know which other tails could substitute.
+        let is_asked = |peer: &SegmentId| {
+            *peer != own.segment && (is_stalled || membership.counts_as_full_segment(*peer))
         };
-        self.full_segments()
-            .map(|full| (None, Message::StatusRequest(ask(full))))
-            .chain(turn.and_then(|turn| self.request_full_page_transfer(turn)))
-            .collect()
+        let before = core::mem::take(&mut self.tail_state.unanswered_rounds);
+        for segment in membership.members().iter().map(|member| member.segment).filter(is_asked) {
+            self.tail_state
+                .unanswered_rounds
+                .insert(segment, before.get(&segment).map_or(1, |n| n.saturating_add(1)));
+            let ask = StatusRequest { to: Address { segment, ..own }, request: RequestId::new(0) };
+            requests.push((None, Message::StatusRequest(ask)));
+        }
+        requests.extend(turn.and_then(|turn| self.request_full_page_transfer(turn)));
+        requests
+    }
+
+    /// Advances a stalled tail's timer, unless it can leave the substitution to another tail. If it is time to ask a peer
+    /// for pages, returns that peer's round-robin index.
+    fn poll_substitution(&mut self, now_ms: u64) -> Option<usize> {
+        let may_wait = self.tail_state.stall?.scl.is_none()
+            && !self.must_replace_full_segment()
+            && !self.wants_saved_transfer()
+            && !self.tail_state.must_substitute
+            && !self.is_full_segment_without_pages()
+            && !self.is_chosen_as_substitute();
+        let stall = self.tail_state.stall.as_mut()?;
+        if may_wait {
+            stall.substitution = SubstitutionState::TimerNotStarted;
+            return None;
+        }
+        stall.substitution.poll_next_peer_to_ask(now_ms)
     }
 
     /// Marks this tail (log-only) segment as stalled because the records that it lacks no longer exist. It learns this
     /// when a peer offers page images instead of records.
     pub(super) fn mark_tail_stalled(&mut self, from: SenderId) {
-        if !self.is_tail_segment_stalled() {
-            self.tail_state.stall = Some(TailSegmentStall {
-                coalesced_lsn: self.coalesced_lsn,
-                scl: Some(self.scl()),
-                substitution: SubstitutionState::TimerNotStarted,
-            });
-        }
+        let stall = self.tail_state.stall.filter(|_| self.is_tail_segment_stalled());
+        self.tail_state.stall = Some(TailSegmentStall {
+            coalesced_lsn: self.coalesced_lsn,
+            scl: Some(self.scl()),
+            substitution: stall.map_or(SubstitutionState::TimerNotStarted, |stall| stall.substitution),
+        });
         // A recovery may not know how far this segment has trimmed.
         self.send_ack(from);
     }
@@ -221,7 +267,11 @@ impl SegmentCore {
 
     fn full_segments(&self) -> impl Iterator<Item = SegmentId> {
         let membership = &self.durable_control.membership;
-        membership.members().iter().map(|m| m.segment).filter(|segment| membership.is_full_segment(*segment))
+        membership
+            .members()
+            .iter()
+            .map(|m| m.segment)
+            .filter(|segment| membership.counts_as_full_segment(*segment))
     }
 
     fn request_full_page_transfer(&self, turn: usize) -> Option<(Option<SenderId>, Message)> {

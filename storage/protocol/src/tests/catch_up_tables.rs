@@ -16,7 +16,6 @@ use crate::control::ControlState;
 use crate::ids::{ControlToken, NodeId, SegmentId, SenderId};
 use crate::message::*;
 use crate::segment::{SegmentCore, SegmentStartLsns};
-use crate::stored_page::PageImages;
 
 const PG: PgId = PgId::new(0);
 const LOCAL_SENDER: SenderId = SenderId::new(9);
@@ -84,7 +83,7 @@ fn pages_message(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -
         changed_after_lsn: Lsn::ZERO,
         first_page: PageId::new(first_page),
         next_page: next_page.map(PageId::new),
-        images: PageImages::StoredForm(Vec::new()),
+        images: Vec::new(),
     }
 }
 

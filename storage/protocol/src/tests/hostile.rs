@@ -4,12 +4,11 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use redoubt_page::{Lsn, MembershipEpoch, PAGE_BYTES, PageId, PgId, VolumeEpoch};
+use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 
 use super::rng::Rng;
 use super::{batch_from_records, lsn, member, sample_ops, six_members};
 use crate::batch::{LsnRun, RecordBatch};
-use crate::bytes::SharedBytes;
 use crate::control::ControlState;
 use crate::geometry::{Membership, VolumeGeometry};
 use crate::history::{TruncatedRange, TruncationHistory};
@@ -234,9 +233,9 @@ fn any_images(rng: &mut Rng, to: Address, epochs: Epochs) -> Message {
         changed_after_lsn: if rng.percent_chance(70) { Lsn::ZERO } else { any_lsn(rng) },
         first_page: PageId::new(first_page),
         next_page,
-        images: crate::PageImages::FullImages(SharedBytes::from(
-            alloc::vec![0; rng.random_below(3) * PAGE_BYTES],
-        )),
+        images: (0..rng.random_below(3) as u64)
+            .map(|page| crate::StoredPage::unknown(PageId::new(page)))
+            .collect(),
     })
 }
 

@@ -28,7 +28,15 @@ fn images_message(first_page: u64, next_page: Option<u64>) -> Message {
         changed_after_lsn: Lsn::ZERO,
         first_page: PageId::new(first_page),
         next_page: next_page.map(PageId::new),
-        images: crate::PageImages::FullImages(SharedBytes::from(vec![0; redoubt_page::PAGE_BYTES])),
+        images: vec![crate::StoredPage {
+            page: PageId::new(0),
+            lsn: Lsn::ZERO,
+            image: Some(crate::StoredBlob {
+                bytes: SharedBytes::from(vec![0; redoubt_page::PAGE_BYTES]),
+                is_compressed: false,
+            }),
+            delta: None,
+        }],
     })
 }
 
@@ -273,6 +281,7 @@ fn a_tail_segment_ends_a_transfer_once_trimmed_to_its_target() {
     for (is_complete, shed, goes_on) in [(false, 29, true), (false, 30, false), (true, 30, true)] {
         let mut core = tail_segment();
         core.on_log_full();
+        core.set_must_substitute(true);
         let asks_for_pages = |now_ms| {
             core.take_tail_requests(now_ms).iter().any(|(_, ask)| matches!(ask, Message::ImageRequest(_)))
         };

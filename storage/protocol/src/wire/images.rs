@@ -1,4 +1,4 @@
-//! The two encodings of the pages in an `TransferredPages` message.
+//! The encoding of the pages in a `TransferredPages` message.
 
 use super::*;
 use crate::stored_page::{MAX_STORED_PAGES_PER_MESSAGE, StoredBlob, StoredPage};
@@ -8,11 +8,7 @@ const COMPRESSED_FLAG: u16 = 1 << 15;
 /// The minimum encoded size of a stored page: its ID, LSN and two lengths.
 const MIN_STORED_PAGE_BYTES: usize = 20;
 
-pub(super) fn write_page_images(w: &mut Encoder<'_>, images: &PageImages) -> Option<SharedBytes> {
-    let pages = match images {
-        PageImages::StoredForm(pages) => pages,
-        PageImages::FullImages(bytes) => return Some(bytes.clone()),
-    };
+pub(super) fn write_stored_pages(w: &mut Encoder<'_>, pages: &[StoredPage]) {
     w.list_len(pages.len());
     for page in pages {
         w.u64(page.page.get());
@@ -25,18 +21,12 @@ pub(super) fn write_page_images(w: &mut Encoder<'_>, images: &PageImages) -> Opt
             w.bytes(bytes);
         }
     }
-    None
 }
 
-pub(super) fn read_full_images(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
-    let images = read_rest(r, body)?;
-    if !images.len().is_multiple_of(PAGE_BYTES) {
-        return Err(DecodeError::OutOfRange { field: "page images length", value: images.len() as u64 });
-    }
-    Ok(PageImages::FullImages(images))
-}
-
-pub(super) fn read_stored_pages(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
+pub(super) fn read_stored_pages(
+    r: &mut Decoder<'_>,
+    body: &SharedBytes,
+) -> Result<Vec<StoredPage>, DecodeError> {
     let count = r.list_len("stored pages", MIN_STORED_PAGE_BYTES)?;
     if count > MAX_STORED_PAGES_PER_MESSAGE {
         return Err(DecodeError::OutOfRange { field: "stored pages", value: count as u64 });
@@ -49,7 +39,7 @@ pub(super) fn read_stored_pages(r: &mut Decoder<'_>, body: &SharedBytes) -> Resu
             delta: read_blob(r, body)?,
         })
     };
-    (0..count).map(page).collect::<Result<_, _>>().map(PageImages::StoredForm)
+    (0..count).map(page).collect()
 }
 
 fn read_blob(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<Option<StoredBlob>, DecodeError> {

@@ -2,6 +2,7 @@
 
 use redoubt_node::pages::damage::Structure;
 use redoubt_page::PageId;
+use redoubt_protocol::Address;
 
 use super::UP_TO_DATE_HOSTS;
 use crate::party::Endpoint;
@@ -33,12 +34,52 @@ impl World {
         self.expect_commits_until("the logs do not shrink", |world| world.total_chunks_set_aside() == 0);
     }
 
+    /// Keeps a full segment away, alone, with its zone or with another full segment. One tail must fetch the pages for
+    /// each, the other tails must then trim, and the full segments must count again after their return.
+    pub(super) fn run_substitution_script(&mut self) {
+        let [full, other_full, _] = UP_TO_DATE_HOSTS;
+        let choices = [vec![full], vec![full, full + UP_TO_DATE_HOSTS.len()], vec![full, other_full]];
+        let away = &choices[self.fault_rng.next_below(choices.len())];
+        let original = self.metadata.memberships.clone();
+        self.change_every_page();
+        self.expect_commits_for(LOG_DURATION_US);
+        self.network.page_message_us = PAGE_MESSAGE_US / 6;
+        away.iter().for_each(|host| self.kill_host(*host));
+        let is_relied_on = |world: &World, host: &usize| {
+            let counts = |to: &Address| {
+                world.metadata.memberships[to.pg.get() as usize].counts_as_full_segment(to.segment)
+            };
+            world.segments_on_host(*host).iter().any(counts)
+        };
+        self.expect_commits_until("no substitute is recorded", |world| {
+            !away.iter().any(|host| is_relied_on(world, host))
+        });
+        if self.fault_rng.chance_permille(500) {
+            self.kill_writer();
+            self.run_for_duration(200_000);
+        }
+        self.expect_commits_until("the tails do not trim", |world| world.total_chunks_set_aside() == 0);
+        let substitute_count =
+            (0..self.host_states.len()).filter(|host| self.pages_received_by(*host) > 0).count();
+        let absent_count = away.iter().filter(|host| UP_TO_DATE_HOSTS.contains(host)).count();
+        assert_eq!(substitute_count, absent_count, "too many or too few tails fetch pages");
+        away.iter().for_each(|host| self.start_host(*host));
+        self.expect_commits_until("the full segments do not count again", |world| {
+            world
+                .metadata
+                .memberships
+                .iter()
+                .zip(&original)
+                .all(|(now, then)| now.read_quorum() == then.read_quorum())
+        });
+    }
+
     /// Empties a host, and kills it and a donor once while it is refilled. The refill must end, and must not fetch many
     /// pages twice.
     pub(super) fn run_slow_refill_script(&mut self) {
         let [emptied, donor, _] = UP_TO_DATE_HOSTS;
-        let page_count = u64::from(self.config.group_count) * self.config.segment_pages;
-        self.change_every_page(page_count);
+        let page_count = self.page_count();
+        self.change_every_page();
         self.expect_commits_for(2 * LOG_DURATION_US);
         self.network.page_message_us = PAGE_MESSAGE_US;
         self.wipe_disk(emptied);
@@ -62,8 +103,8 @@ impl World {
     pub(super) fn run_damaged_substitute_script(&mut self) {
         let full = UP_TO_DATE_HOSTS[0];
         let tail = full + UP_TO_DATE_HOSTS.len();
-        let page_count = u64::from(self.config.group_count) * self.config.segment_pages;
-        self.change_every_page(page_count);
+        let page_count = self.page_count();
+        self.change_every_page();
         self.expect_commits_for(LOG_DURATION_US);
         self.kill_host(tail);
         self.expect_commits_for(2 * LOG_DURATION_US);
@@ -90,15 +131,6 @@ impl World {
         self.run_for_duration(20_000);
         let compared = self.coverage.event_count("page read and compared") - compared_before;
         assert!(2 * compared > page_count, "the tail serves only {compared} pages");
-    }
-
-    fn change_every_page(&mut self, page_count: u64) {
-        let at = self.computes.len() - 1;
-        for page in (0..page_count).map(PageId::new) {
-            while !self.computes[at].append_mtr(&[page], 10, &mut self.ground_truth) {
-                self.run_for_duration(1_000);
-            }
-        }
     }
 
     fn pages_received_by(&self, host: usize) -> u64 {

@@ -1,6 +1,7 @@
 //! Scripts in which a group permanently loses its write quorum, or nodes join and leave. Hosts 6 to 11 start without
 //! segments, and host `n + 6` is in the same zone as host `n`.
 
+use redoubt_node::pages::damage::Structure;
 use redoubt_page::PgId;
 use redoubt_protocol::ChangeStep;
 
@@ -236,6 +237,33 @@ impl World {
         self.network.unblock(lag);
         self.run_for_duration(400_000);
         self.expect_commit(EVENT_TIMEOUT_US);
+    }
+
+    /// Replaces host 0 while it is away and has the only copy of most pages. It must supply them when it returns.
+    pub(super) fn replace_last_copy(&mut self) {
+        self.change_every_page();
+        self.run_for_duration(1_500_000);
+        self.is_workload_stopped = true;
+        self.run_for_duration(100_000);
+        self.kill_and_disconnect_host(0);
+        for host in 1..INITIAL_HOSTS {
+            self.kill_host_temporarily(host, 10_000, "host killed");
+            self.damage_structures(host, |kind| kind == Structure::Leaf, usize::MAX);
+        }
+        // The successor inherits the loss.
+        self.host_states[INITIAL_HOSTS].has_wrong_bit = true;
+        self.drain_host(0);
+        self.expect_eventually("the replacement", |world| world.are_drained(&[0]));
+        self.run_for_duration(100_000);
+        let unknown_count = |world: &World| {
+            world.host_states.iter().map(|place| place.host.counters().unknown_pages).sum::<u64>()
+        };
+        assert!(unknown_count(self) > 0, "no page is lost");
+        self.start_host(0);
+        self.expect_eventually("the return of the lost pages", |world| unknown_count(world) == 0);
+        self.expect_eventually("the removal of the retired pages", |world| {
+            world.host_states[0].host.counters().pages_removed >= world.page_count()
+        });
     }
 
     pub(super) fn run_spare_takeover_script(&mut self) {

@@ -7,6 +7,7 @@ use redoubt_protocol::NodeId;
 
 /// The number of chunks in a log that is so large that no simulated run has to recycle a chunk.
 const LARGE_LOG_CHUNKS: u64 = 100;
+const SMALLEST_LOG_CHUNKS: u64 = 5;
 
 /// The cluster and workload parameters that a seed chooses, apart from its faults.
 #[derive(Clone, Debug)]
@@ -60,7 +61,11 @@ impl WorldConfig {
             segment_pages: if plan.has_cold_pages { 64 } else { [3, 8, 16][rng.next_below(3)] },
             lsn_allocation_limit: if plan.nodes_share_one_log { [60, 150, 600] } else { [150, 600, 5000] }
                 [rng.next_below(3)],
-            log_chunk_count: if is_tight { [5, 8, 12][rng.next_below(3)] } else { LARGE_LOG_CHUNKS },
+            log_chunk_count: if is_tight {
+                [SMALLEST_LOG_CHUNKS, 8, 12][rng.next_below(3)]
+            } else {
+                LARGE_LOG_CHUNKS
+            },
             coalesce_threshold_chunks: if is_tight { 1 } else { LARGE_LOG_CHUNKS as usize },
             max_padding_bytes: if is_busy { 3500 } else { [20, 400][rng.next_below(2)] },
             mtr_interval_us: if is_busy { 400 } else { [500, 1000, 3000][rng.next_below(3)] },
@@ -68,6 +73,11 @@ impl WorldConfig {
             retained_read_points: [2, 6, 20][rng.next_below(3)],
             slow_segment_buffer_bytes: [2_000, 200_000, 64 << 20][rng.next_below(3)],
         };
+        if plan.has_large_volume {
+            let log_pages = SMALLEST_LOG_CHUNKS * (1 << 20) / redoubt_page::PAGE_BYTES as u64;
+            let segment_pages = (20 * log_pages).div_ceil(drawn.group_count.into());
+            return WorldConfig { segment_pages, log_chunk_count: SMALLEST_LOG_CHUNKS, ..drawn };
+        }
         // These scripts compare durations with the time that a log lasts.
         if plan.is_scripted && plan.has_long_outages {
             return WorldConfig {

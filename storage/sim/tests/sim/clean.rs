@@ -51,6 +51,15 @@ fn pipelined_batches_lose_no_data() {
 }
 
 #[test]
+fn a_volume_twenty_times_the_log_is_repaired_in_time() {
+    for seed in 0..8 {
+        let options =
+            Options { has_large_volume: true, has_tail_segments: seed % 2 == 0, ..Options::default() };
+        assert_eq!(run(seed, &options, Trace::Off).failure, None, "seed {seed}");
+    }
+}
+
+#[test]
 fn reads_go_to_the_best_node() {
     for seed in 0..4 {
         assert_eq!(

@@ -141,3 +141,13 @@ fn a_script_replays_deterministically() {
         assert!(first.trace == again.trace, "seed {seed} did not say the same");
     }
 }
+
+#[test]
+fn one_tail_substitutes_for_each_absent_full_segment() {
+    assert_eq!(first_failure(Script::Substitution, 0..6), None);
+}
+
+#[test]
+fn a_retired_segment_supplies_the_pages_that_only_it_has() {
+    assert_eq!(first_failure(Script::LastCopyLeaves, 0..6), None);
+}
