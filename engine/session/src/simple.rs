@@ -124,7 +124,7 @@ impl Session {
         }
         error.hint(
             "If the dumped database sorted text differently, create this one with redoubt.collation_version set to \
-             glibc-2.28 (Redoubt 0.6.0), icu4x-2.4 (0.5.0 or earlier) or glibc-2.26-r2 (Amazon RDS and Aurora).",
+             icu4x-2.4 (Redoubt 0.5.0 or earlier), glibc-2.28 (0.6.0) or glibc-2.26-r2 (Amazon RDS and Aurora).",
         )
     }
 
