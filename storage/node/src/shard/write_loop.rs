@@ -372,19 +372,18 @@ impl<S: Storage> Shard<S> {
         let pending = &self.writes.pending_writes;
         let mut has_space = true;
         loop {
+            // The log goes first, so that commits do not wait for a slot.
+            while has_space && pending.borrow().has_log_writes() {
+                has_space = self.prepare_to_append().await? && self.append_pending(completed, next).await?;
+            }
             if !has_space {
                 pending.borrow_mut().move_positions_to_slot_write();
             }
-            let slot_write = pending.borrow_mut().take_slot_write();
-            if let Some(mut slot_write) = slot_write {
-                self.write_slot(&slot_write).await?;
-                self.complete_writes(&mut slot_write.completed);
-            } else if has_space && pending.borrow().has_log_writes() {
-                has_space = self.prepare_to_append().await? && self.append_pending(completed, next).await?;
-            } else {
-                self.writes.is_waiting_for_space.set(pending.borrow().has_log_writes());
-                return Ok(());
-            }
+            self.writes.is_waiting_for_space.set(pending.borrow().has_log_writes());
+            let Some(mut slot_write) = pending.borrow_mut().take_slot_write() else { return Ok(()) };
+            self.deliver_outgoing();
+            self.write_slot(&slot_write).await?;
+            self.complete_writes(&mut slot_write.completed);
         }
     }
 
