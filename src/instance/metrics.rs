@@ -244,6 +244,9 @@ impl MetricSources {
         gauge!("redoubt_buffer_pages").set(pool.cached_pages as f64);
         counter!("redoubt_file_cache_hits_total").absolute(pool.file_cache_hits);
         gauge!("redoubt_file_cache_pages").set(pool.file_cache_pages as f64);
+        let temporary = self.engine.space().temporary_usage();
+        gauge!("redoubt_temporary_table_buffer_pages").set(temporary.memory_pages as f64);
+        gauge!("redoubt_temporary_table_file_pages").set(temporary.file_pages as f64);
         if let Some(shards) = &self.embedded_shards {
             node::record_counters(shards);
         }

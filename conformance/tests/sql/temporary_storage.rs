@@ -76,6 +76,7 @@ fn space_returns_at_once_beside_an_old_snapshot() {
         ("", "TRUNCATE large;"),
         ("", "DISCARD TEMP;"),
         ("BEGIN;", "ROLLBACK;"),
+        ("BEGIN;", "TRUNCATE large;"),
         ("BEGIN; SAVEPOINT a;", "ROLLBACK TO a;"),
     ] {
         query(session, &format!("{before} {CREATE_LARGE_SQL}"));
@@ -86,6 +87,29 @@ fn space_returns_at_once_beside_an_old_snapshot() {
     }
     assert_eq!(query(other, "SELECT sum(n) FROM large; END; DROP TABLE large;"), "2001000");
     assert_eq!(page_file(&server), None);
+}
+
+#[test]
+fn only_the_own_sessions_snapshots_keep_dead_rows() {
+    let server = start("temporary-horizon");
+    let [session, other] = &mut [(); 2].map(|()| PsqlSession::start(&server));
+    query(other, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT txid_current();");
+    query(
+        session,
+        "CREATE TEMP TABLE t (n int PRIMARY KEY, doc text); ALTER TABLE t ALTER doc SET STORAGE EXTERNAL;",
+    );
+    let fill = "INSERT INTO t SELECT n, CASE WHEN n <= 20 THEN repeat('x', 9000) END FROM generate_series(1, 2000) n;";
+    let sizes = "SELECT pg_table_size('t');";
+    for vacuum in ["VACUUM t;", "VACUUM FULL t;"] {
+        assert_eq!(query(session, &format!("{fill} DELETE FROM t; {vacuum} {sizes}")), "0", "{vacuum}");
+    }
+    // Updates prune pages and delete index entries, but not those that the session's cursor needs.
+    query(
+        session,
+        &format!("{fill} SET enable_seqscan = off; BEGIN; DECLARE c CURSOR FOR SELECT n FROM t ORDER BY n;"),
+    );
+    query(session, &"UPDATE t SET n = -n WHERE n % 2 = 0;".repeat(3));
+    assert_eq!(query(session, "MOVE 1997 c; FETCH ALL c; END;"), "1998\n1999\n2000");
 }
 
 #[test]

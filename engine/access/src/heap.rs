@@ -145,9 +145,9 @@ impl Heap {
         if self.is_temporary() || self.is_overflow_fork { txn.xid_for_temporary_work() } else { txn.xid() }
     }
 
-    /// Computes the horizon of the table's database.
+    /// Computes the horizon of the table's database, or of its session if the table is temporary.
     pub(crate) fn horizon(&self) -> Horizon {
-        self.txns.database_horizon(self.table.database)
+        self.txns.relation_horizon(&self.main_fork, self.table.database)
     }
 
     /// Returns the relation file number of the table.

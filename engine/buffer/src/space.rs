@@ -315,7 +315,7 @@ impl Space {
     /// # Errors
     /// `58P01` if the fork does not exist, or any error from the volume.
     pub fn drop_relation(&self, key: RelKey, dropper: u64) -> PgResult<()> {
-        if self.temporary.directory.write().mark_dropped(key, dropper) {
+        if self.temporary.drop_relation(key, dropper) {
             return Ok(());
         }
         directory::mark_dropped(self, key, dropper)

@@ -14,7 +14,7 @@ use crate::transaction::{Isolation, Txn};
 pub(crate) struct ExportedSnapshot {
     name: String,
     pub(crate) exporter: BackendId,
-    database: u32,
+    pub(crate) database: u32,
     pub(crate) snapshot: Snapshot,
     /// For each backend, the LSNs of its commits that changed only temporary tables. Lists only commits above the
     /// snapshot's LSN that were acknowledged before the export. A backend that imports the snapshot also sees the

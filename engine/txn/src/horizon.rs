@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use redoubt_buffer::Lsn;
+use redoubt_buffer::{Lsn, Relation};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
 
 use crate::active::HeldResourceKind;
-use crate::backend::Backend;
+use crate::backend::BackendId;
 use crate::manager::{CacheAlignedStateRef, TxnManager};
 use crate::status::StatusPageMissing;
 use crate::table::{ChunkDirectory, XidState};
@@ -106,6 +106,7 @@ impl TxnManager {
         Horizon {
             txns: inner.clone(),
             database,
+            is_temporary: false,
             lsn: Lsn::new(oldest.lsn),
             xmin: oldest.xmin,
             settled_watermark,
@@ -114,20 +115,31 @@ impl TxnManager {
         }
     }
 
-    /// Like [`TxnManager::horizon`], for a session's temporary tables, which no other session's snapshot reads.
-    pub fn temporary_table_horizon(&self, backend: &Backend) -> Horizon {
-        let common = self.database_horizon(backend.database());
-        let durable = self.inner.space.pool().vdl();
-        let lsn = backend.snapshots.lock().iter().map(|held| Lsn::new(held.lsn)).fold(durable, Lsn::min);
-        // The session may still import one of the exported snapshots.
-        let lsn = self
-            .inner
-            .exported_snapshots
-            .read()
-            .iter()
-            .map(|exported| exported.snapshot.lsn())
-            .fold(lsn, Lsn::min);
-        Horizon { lsn, ..common }
+    /// Computes the horizon of a relation of `database`. For a temporary relation, only its own session counts.
+    pub fn relation_horizon(&self, relation: &Relation, database: u32) -> Horizon {
+        let Some(owner) = relation.temporary_owner() else { return self.database_horizon(database) };
+        let inner = &self.inner;
+        let mut oldest = self.next_snapshot_bound();
+        let settled_watermark = oldest.xmin;
+        let directory = inner.commit_table.directory();
+        if let Some(backend) = inner.backends.find(BackendId::new(owner)) {
+            // The session may still import one of the exported snapshots.
+            let exports = inner.exported_snapshots.read();
+            for export in exports.iter().filter(|export| may_read(backend.database(), export.database)) {
+                oldest.lower_to(&HeldSnapshot::new(export.snapshot.lsn(), export.snapshot.xmin(), database));
+            }
+            backend.snapshots.lock().iter().for_each(|held| oldest.lower_to(held));
+        }
+        Horizon {
+            txns: inner.clone(),
+            database,
+            is_temporary: true,
+            lsn: Lsn::new(oldest.lsn),
+            xmin: oldest.xmin,
+            settled_watermark,
+            oldest_replica_snapshot_lsn: Lsn::MAX,
+            directory,
+        }
     }
 
     /// Returns the snapshots of this instance, and on the writer those of its readers too.
@@ -203,6 +215,8 @@ impl TxnManager {
 pub struct Horizon {
     txns: Arc<CacheAlignedStateRef>,
     database: u32,
+    /// Whether this is the horizon of a temporary relation, whose pages do not have LSNs of the log.
+    is_temporary: bool,
     lsn: Lsn,
     xmin: Xid,
     /// Every transaction with a lower ID has ended, although some snapshots may not see that yet.
@@ -231,7 +245,7 @@ impl Horizon {
             return lsn <= self.oldest_replica_snapshot_lsn;
         }
         // A transaction in any database holds back `xmin`, so look for the ones that can search this index.
-        lsn <= self.lsn && next_xid < self.oldest_running_xid()
+        !self.is_temporary && lsn <= self.lsn && next_xid < self.oldest_running_xid()
     }
 
     fn oldest_running_xid(&self) -> Xid {

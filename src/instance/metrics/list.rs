@@ -40,6 +40,8 @@ pub(crate) const METRICS: &[(&str, &[Metric])] = &[
         ("redoubt_buffer_pages", Gauge, "Pages in shared_buffers now."),
         ("redoubt_file_cache_hits_total", Counter, "Pages read from the file cache."),
         ("redoubt_file_cache_pages", Gauge, "Pages in the file cache now."),
+        ("redoubt_temporary_table_buffer_pages", Gauge, "Pages of temporary tables in memory now."),
+        ("redoubt_temporary_table_file_pages", Gauge, "Pages of temporary tables in their temporary file now."),
         ("redoubt_page_read_round_trips_total", Counter, "Round trips to storage nodes for reads; concurrent reads count as one."),
         ("redoubt_page_reads_total", Counter, "Pages read from storage nodes."),
     ]),

@@ -80,7 +80,8 @@ impl BTree {
 
     /// Runs a vacuum pass that only deletes empty leaves, for use after entries were removed individually.
     pub(crate) fn delete_empty_leaves(&self) -> PgResult<()> {
-        self.vacuum(&self.txns.horizon(), &mut |_| false).map(drop)
+        let horizon = self.txns.relation_horizon(&self.main_fork, redoubt_txn::ALL_DATABASES);
+        self.vacuum(&horizon, &mut |_| false).map(drop)
     }
 
     /// Prefetches and returns the leaves after `leaf`, limited to the children of one parent.

@@ -188,10 +188,7 @@ impl UpdateState<'_> {
             return Ok(None);
         }
         // Reserve log space for pruning only if the page is full. It is not worth reserving every time.
-        let horizon = may_prune.then(|| match heap.is_temporary() {
-            true => heap.txns.temporary_table_horizon(self.txn.backend()),
-            false => heap.horizon(),
-        });
+        let horizon = may_prune.then(|| heap.horizon());
         let pruning_bytes = if horizon.is_some() { PRUNING_MTR_BYTES } else { 0 };
         let mut mtr = heap.pool().begin_mtr(2, row.len() + pruning_bytes + 256)?;
         let page = target.latch(&mut mtr)?;

@@ -140,6 +140,23 @@ impl TemporarySpace {
         }
     }
 
+    /// Marks a fork as dropped by transaction `dropper`, and returns whether it exists. If the same transaction or
+    /// subtransaction has created the relation, no rollback can bring it back, so its pages are freed now. A job that
+    /// truncates a table many times thus holds only two versions of it.
+    pub(super) fn drop_relation(&self, key: RelKey, dropper: u64) -> bool {
+        let mut directory = self.directory.write();
+        if !directory.mark_dropped(key, dropper) {
+            return false;
+        }
+        let is_new =
+            directory.find(RelKey::main(key.node)).is_some_and(|main| main.creating_xid() == dropper);
+        drop(directory);
+        if is_new && let Some(relation) = self.relation(key) {
+            self.truncate(&relation, 0);
+        }
+        true
+    }
+
     /// Frees a relation fork, if it exists.
     fn free_relation(&self, key: RelKey) -> bool {
         let mut directory = self.directory.write();
