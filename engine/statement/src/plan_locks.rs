@@ -80,10 +80,17 @@ impl Transaction<'_> {
             while let Some(view) = views.next_if(|view| view.rt_index <= at) {
                 let writes = view.perms.0 & (Perms::INSERT.0 | Perms::DELETE.0) != 0
                     || !view.modified_columns.is_empty();
-                let mode = if writes { LockMode::RowExclusive } else { LockMode::AccessShare };
+                let mode = match writes {
+                    true => LockMode::RowExclusive,
+                    false if view.perms.0 & Perms::UPDATE.0 != 0 => LockMode::RowShare,
+                    false => LockMode::AccessShare,
+                };
                 any_new |= lock(view.relid, mode)?;
             }
             let RangeKind::Relation { relid, .. } = range.kind else { continue };
+            if plan.permissions.iter().any(|used| used.relid == relid && used.relkind == RelKind::View) {
+                continue;
+            }
             // An inheritance child is locked in the same mode as its parent.
             let of = match range.parent.map(|parent| &plan.ranges[parent].kind) {
                 Some(RangeKind::Relation { relid, .. }) => *relid,
