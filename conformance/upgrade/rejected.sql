@@ -5,6 +5,7 @@ CREATE TYPE mood AS ENUM ('calm', 'glad');
 CREATE DOMAIN moment AS timestamptz;
 CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.fired := new.fired + 1; RETURN new; END';
 CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';
+CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''fired''; END';
 
 -- Casts to text. The renamed label leaves rows in partitions whose bounds they no longer satisfy.
 CREATE TYPE state AS ENUM ('open', 'shut');
@@ -49,6 +50,13 @@ CREATE UNIQUE INDEX ON mixed ((c || p));
 INSERT INTO mixed VALUES ('a', 'b');
 CREATE VIEW explicitly_mixed AS SELECT c COLLATE "C" || p COLLATE "POSIX" AS cp FROM mixed ORDER BY 1;
 CREATE VIEW implicitly_mixed AS SELECT c FROM mixed WHERE c NOT IN (SELECT p FROM mixed) UNION SELECT p FROM mixed;
+CREATE TABLE in_c AS SELECT c AS k FROM mixed;
+CREATE TABLE in_posix AS SELECT p AS k FROM mixed UNION ALL SELECT 'a';
+CREATE VIEW full_using AS SELECT k FROM in_c FULL JOIN in_posix USING (k) JOIN in_c again USING (k);
+CREATE VIEW inner_using AS SELECT k FROM in_c NATURAL JOIN in_posix;
+CREATE VIEW aliased_using AS SELECT j.k FROM (in_c FULL JOIN in_posix USING (k)) j;
+-- PostgreSQL accepts this one.
+CREATE VIEW decided AS SELECT c COLLATE "C" || p AS own, (c || p) COLLATE "C" AS outside, c || p < c COLLATE "en-x-icu" AS beside FROM mixed;
 CREATE TABLE word (w text COLLATE "C" PRIMARY KEY) PARTITION BY RANGE (w COLLATE "POSIX");
 CREATE TABLE word_early PARTITION OF word FOR VALUES FROM ('a') TO ('m');
 CREATE TABLE quote (w text COLLATE "C" REFERENCES word);
@@ -85,6 +93,12 @@ CREATE TABLE crate (extent cube);
 ALTER TABLE crate ALTER extent SET STORAGE MAIN;
 INSERT INTO crate VALUES ('(1)');
 
+SELECT current_setting('server_version_num')::int >= 180000 AS has_virtual_columns \gset
+\if :has_virtual_columns
+CREATE TABLE listed (a int[], label text GENERATED ALWAYS AS (a::text) VIRTUAL);
+INSERT INTO listed VALUES ('{1}');
+\endif
+
 -- Triggers.
 CREATE TABLE doc (a int, b int GENERATED ALWAYS AS (a * 2) STORED, fired int DEFAULT 0);
 CREATE TRIGGER changed BEFORE INSERT OR UPDATE ON doc FOR EACH ROW WHEN (old.a IS DISTINCT FROM new.a) EXECUTE FUNCTION mark();
@@ -94,6 +108,10 @@ INSERT INTO doc VALUES (1);
 CREATE TABLE root (n int);
 CREATE TABLE watched (n int);
 CREATE TRIGGER late AFTER INSERT ON watched REFERENCING NEW TABLE added FOR EACH ROW EXECUTE FUNCTION pass();
+CREATE TRIGGER never AFTER INSERT ON watched REFERENCING NEW TABLE added FOR EACH ROW WHEN (1 > 2) EXECUTE FUNCTION refuse();
+CREATE TRIGGER large AFTER INSERT ON watched REFERENCING NEW TABLE added FOR EACH ROW WHEN (new.n > 9) EXECUTE FUNCTION refuse();
+CREATE TRIGGER off AFTER INSERT ON watched REFERENCING NEW TABLE added FOR EACH ROW EXECUTE FUNCTION refuse();
+ALTER TABLE watched DISABLE TRIGGER off;
 ALTER TABLE watched INHERIT root;
 INSERT INTO watched VALUES (1);
 

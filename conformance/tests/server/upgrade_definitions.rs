@@ -1,7 +1,7 @@
 //! Tests the definitions that release 0.6.0 accepted although PostgreSQL rejects them (`upgrade/rejected.sql`).
 
 use crate::upgrade::unpack_old_directory;
-use redoubt_conformance::{Server, redoubt_binary, scratch_dir};
+use redoubt_conformance::{Server, Suite, redoubt_binary, scratch_dir, unused_port};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
@@ -30,6 +30,8 @@ const BEHAVIOR: &[(&str, Result<&str, &str>)] = &[
     ("INSERT INTO mixed VALUES ('b', 'a')", Err("mixed_check")),
     ("INSERT INTO mixed VALUES ('', 'ab')", Err("duplicate key")),
     ("TABLE explicitly_mixed; TABLE implicitly_mixed ORDER BY 1", Ok("ab\na\nb")),
+    ("TABLE full_using; TABLE inner_using; TABLE decided", Ok("a\na\nab|ab|f")),
+    ("SELECT count(*) FROM regexp_matches(pg_get_viewdef('decided'), 'COLLATE', 'g')", Ok("3")),
     ("INSERT INTO word VALUES ('b')", Err("duplicate key")),
     ("INSERT INTO quote VALUES ('c')", Err("foreign key")),
     (
@@ -59,6 +61,9 @@ index public.word_pkey
 constraint keyed_key on table public.keyed
 constraint not_one on table public.whole
 trigger late on table public.watched
+trigger never on table public.watched
+trigger large on table public.watched
+trigger off on table public.watched
 materialized view public.scratched
 function public.spaced()
 trigger changed on table public.doc
@@ -77,6 +82,7 @@ column gross of table public.price
 column b of table public.base
 partition key of table public.ticket
 partition key of table public.spread
+view public.aliased_using
 view public.gathered
 view public.outer_sum
 ";
@@ -111,6 +117,45 @@ fn unrestorable(dir: &Path) -> Vec<(String, Option<String>)> {
     findings.map(|finding| (text(&finding["name"]).expect("a name"), text(&finding["repair"]))).collect()
 }
 
+/// Runs the listed repairs, drops what has none, and returns a new cluster into which a dump has been restored.
+fn repair_and_restore(server: &Server, dir: &Path, version: &str, mut dump: Command) -> Server {
+    for (object, repair) in unrestorable(dir) {
+        server.psql(&repair.unwrap_or(format!("DROP {}", object.replace(" on table ", " ON "))));
+    }
+    assert_eq!(unrestorable(dir), []);
+    server.assert_integrity();
+
+    let script = scratch_dir(&format!("rejected-dump-{version}")).join("all.sql");
+    let port = server.port.to_string();
+    dump.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &port, "-f"]).arg(&script);
+    assert!(dump.status().expect("pg_dumpall comes with psql").success());
+    let restored =
+        Server::start_with(&script.with_file_name("data"), unused_port(), &["--postgres-version", version]);
+    let output = restored.psql_command().arg("-f").arg(&script).output().expect("psql runs");
+    let messages = String::from_utf8_lossy(&output.stderr);
+    assert!(messages.lines().all(|line| line.contains("role \"postgres\" already exists")), "{messages}");
+    restored
+}
+
+/// On 18 the release refused a few of the definitions, so this compares with the behavior before the repairs.
+#[test]
+fn the_repairs_also_work_on_postgresql_18() {
+    let Some(suite) = Suite::for_major_or_skip(18, "repairs of old definitions on 18") else { return };
+    let dir = unpack_old_directory("format-7-rejected-18");
+    let server = Server::start(&dir);
+    let observe = |server: &Server| {
+        let statements =
+            BEHAVIOR.iter().map(|(sql, _)| *sql).chain(["UPDATE listed SET a = '{2}' RETURNING label"]);
+        let results = statements.map(|sql| (sql, server.try_psql(&format!("BEGIN; {sql}; ROLLBACK")).ok()));
+        (server.psql(ALL_ROWS_SQL), Vec::from_iter(results))
+    };
+    let before = observe(&server);
+    assert!(unrestorable(&dir).iter().any(|(object, _)| object == "column label of table public.listed"));
+    let restored = repair_and_restore(&server, &dir, "18", suite.program_command("pg_dumpall"));
+    assert_eq!(observe(&server), before);
+    assert_eq!(observe(&restored), before);
+}
+
 #[test]
 fn rejected_definitions_keep_working_and_are_restored_after_their_repairs() {
     let dir = unpack_old_directory("format-7-rejected");
@@ -132,20 +177,8 @@ fn rejected_definitions_keep_working_and_are_restored_after_their_repairs() {
             beforehand.contains(object) && beforehand.contains(repair.as_deref().unwrap_or_default()),
             "{object}"
         );
-        server.psql(repair.as_deref().unwrap_or(&format!("DROP {object}")));
     }
-    assert_eq!(unrestorable(&dir), []);
-    server.assert_integrity();
-
-    let script = scratch_dir("rejected-dump").join("all.sql");
-    let port = server.port.to_string();
-    let mut dump = Command::new("pg_dumpall");
-    dump.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &port, "-f"]).arg(&script);
-    assert!(dump.status().expect("pg_dumpall comes with psql").success());
-    let restored = Server::start(&script.with_file_name("data"));
-    let output = restored.psql_command().arg("-f").arg(&script).output().expect("psql runs");
-    let messages = String::from_utf8_lossy(&output.stderr);
-    assert!(messages.lines().all(|line| line.contains("role \"postgres\" already exists")), "{messages}");
+    let restored = repair_and_restore(&server, &dir, "15", Command::new("pg_dumpall"));
     for server in [server, restored] {
         assert_eq!(server.psql(ALL_ROWS_SQL), rows);
         check_behavior(&server);

@@ -2,13 +2,16 @@
 //! gives the same results as before, and prints as SQL that does so too.
 
 use super::codec::{TreeKind, serialize_tree};
+use super::range_table::UNNAMED_JOIN_ALIAS;
 use super::{serialize_view, wrap_in_envelope};
 use crate::analyzer::Analyzer;
 use crate::expressions::params::Params;
-use crate::query::{CallForm, ColumnType, Expr, Position, Query, RangeFunction, RteKind, SetOperation};
+use crate::query::{
+    CallForm, ColumnType, Expr, FromItem, Position, Query, RangeFunction, RteKind, SetOperation,
+};
 use crate::relations::rule::RuleAction;
 use crate::statements::statement::AnalyzeContext;
-use crate::types::collate::CODE_POINT_COLLATIONS;
+use crate::types::collate::{CODE_POINT_COLLATIONS, explicit_collation};
 use crate::visit;
 use redoubt_catalog::{CatalogView, join_expressions, split_expressions};
 use redoubt_error::PgResult;
@@ -124,6 +127,7 @@ fn migrate_query(query: &mut Query, catalog: CatalogView<'_>) -> bool {
             false
         });
         unify_set_operation_collations(query);
+        replace_using_by_on(query);
     });
     *query != old
 }
@@ -157,7 +161,28 @@ fn cast_concatenated_arrays(node: &mut Expr, catalog: CatalogView<'_>) {
 
 /// Adds COLLATE wherever `"C"`, `"POSIX"` and `ucs_basic` meet. They sort alike, and used to count as one collation.
 fn unify_collations(node: &mut Expr) {
-    visit::for_each_child_mut(node, &mut unify_collations);
+    unify_collations_if_used(node, true);
+}
+
+/// `is_used` is false if a COLLATE elsewhere overrides the collation of the node's result.
+fn unify_collations_if_used(node: &mut Expr, is_used: bool) {
+    const TEXTCAT: Oid = 1258;
+    let only_passes_collation = match &*node {
+        Expr::Call(call) => call.proc_oid == TEXTCAT,
+        other => matches!(other, Expr::Coalesce { .. } | Expr::Array { .. } | Expr::Relabel { .. }),
+    };
+    let needs_none =
+        only_passes_collation && !is_used || matches!(node, Expr::Collate { .. } | Expr::IsNull { .. });
+    // The fields of a row, and the operand and results of a CASE, do not share one collation.
+    let combines_all = only_passes_collation || matches!(node, Expr::Call(_) | Expr::MinMax { .. });
+    let is_overridden = combines_all && !explicit_input_collations(node).is_empty();
+    visit::for_each_child_mut(node, &mut |child| {
+        unify_collations_if_used(child, !(needs_none || is_overridden))
+    });
+    let explicit = explicit_input_collations(node);
+    if !are_mixed(&explicit) && (needs_none || combines_all && !explicit.is_empty()) {
+        return;
+    }
     match node {
         Expr::Row { .. } => {}
         Expr::SubLink(link) => {
@@ -182,6 +207,53 @@ fn unify_collations(node: &mut Expr) {
             }
         }
     }
+}
+
+fn explicit_input_collations(node: &mut Expr) -> Vec<Oid> {
+    let mut collations = Vec::new();
+    visit::for_each_child_mut(node, &mut |child| {
+        collations.extend(explicit_collation(child).map(|(oid, _)| oid))
+    });
+    collations
+}
+
+/// Makes a level's joins print with ON if the condition of a USING has received a COLLATE. All of them change, because
+/// one may name a column that another merges. The columns of a join with an alias would change, so it prevents this.
+fn replace_using_by_on(query: &mut Query) {
+    fn clear_using(item: &mut FromItem) {
+        if let FromItem::Join { left, right, using, .. } = item {
+            using.clear();
+            clear_using(left);
+            clear_using(right);
+        }
+    }
+    let has_alias = query
+        .rtable
+        .iter()
+        .any(|entry| matches!(entry.kind, RteKind::Join) && &*entry.alias != UNNAMED_JOIN_ALIAS);
+    if !has_alias && query.jointree.items.iter().any(has_collated_using) {
+        query.jointree.items.iter_mut().for_each(clear_using);
+    }
+}
+
+fn has_collated_using(item: &FromItem) -> bool {
+    let FromItem::Join { left, right, using, quals, .. } = item else { return false };
+    let has_collate =
+        |quals: &Expr| visit::any_node(quals, &mut |node, _| matches!(node, Expr::Collate { .. }));
+    !using.is_empty() && quals.as_ref().is_some_and(has_collate)
+        || has_collated_using(left)
+        || has_collated_using(right)
+}
+
+/// Whether a migrated query has a USING whose columns have different collations, which a restored copy cannot compare.
+/// The views that it reads do not count.
+pub fn has_using_of_mixed_collations(mut query: Query) -> bool {
+    let mut is_found = false;
+    visit::for_each_query(&mut query, 0, &mut |level, _| {
+        is_found |= level.jointree.items.iter().any(has_collated_using);
+        level.rtable.retain(|entry| entry.perms_relid == 0);
+    });
+    is_found
 }
 
 fn unify_set_operation_collations(query: &mut Query) {

@@ -17,7 +17,7 @@ use redoubt_functions::{Oid, RelationUse, TupleDesc, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-const UNNAMED_JOIN_ALIAS: &str = "unnamed_join";
+pub(super) const UNNAMED_JOIN_ALIAS: &str = "unnamed_join";
 
 /// The stored form of a [`RangeTblEntry`].
 pub(super) struct StoredEntry {

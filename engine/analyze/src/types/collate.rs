@@ -111,7 +111,7 @@ impl Analyzer<'_> {
 }
 
 /// The explicit COLLATE that determined an expression's collation, if any.
-fn explicit_collation(expr: &Expr) -> Option<(Oid, Position)> {
+pub(crate) fn explicit_collation(expr: &Expr) -> Option<(Oid, Position)> {
     match (expr, expr.ty().collation) {
         (Expr::Collate { position, .. }, own) => Some((own, *position)),
         (_, 0) => None,

@@ -155,7 +155,12 @@ impl Listing<'_> {
                 parse_internal_query(&deparse_query(&read_view_query(scope, view)?, None, printer)?)?;
             with_analyze_context(scope, |context| analyze_to_resolve_names(&statement, context))
         };
-        if let Err(error) = propagate_transient_error(restore())? {
+        let query = propagate_transient_error(read_view_query(scope, view))?;
+        if query.is_ok_and(redoubt_analyze::stored::has_using_of_mixed_collations) {
+            let problem =
+                "its USING joins columns of different collations; write it anew with ON and COLLATE";
+            self.add(ObjectAddress::relation(view.oid), problem, None)?;
+        } else if let Err(error) = propagate_transient_error(restore())? {
             let arguments = [view.oid.to_string(), error.message().to_owned()];
             self.add_query_rows(include_str!("unrestorable/view.sql"), &arguments)?;
         } else if stored.contains(" converts_fields:true") {

@@ -76,10 +76,18 @@ WHERE contype = 'c' AND strpos(conbin, 'Var(var:(type_oid:') > 0 AND coninhcount
       AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = conrelid)
 UNION ALL
 SELECT pg_describe_object(tableoid, oid, 0),
-       'a row trigger of a child table cannot have transition tables; the repair makes it fire once for each statement',
-       format(E'DROP TRIGGER %I ON %s;\n%s;', tgname, tgrelid::regclass,
-              regexp_replace(pg_get_triggerdef(oid), ' FOR EACH ROW (WHEN .* )?EXECUTE FUNCTION ', ' FOR EACH STATEMENT EXECUTE FUNCTION '))
-FROM pg_trigger
+       'a row trigger of a child table cannot have transition tables; '
+       || CASE WHEN reads_row THEN 'move its condition into its function, and make it fire once for each statement'
+               ELSE 'the repair makes it fire once for each statement' END,
+       CASE WHEN NOT reads_row THEN
+           format(E'DROP TRIGGER %I ON %s;\n%s;', tgname, tgrelid::regclass,
+                  regexp_replace(pg_get_triggerdef(oid), ' FOR EACH ROW (?=WHEN \(|EXECUTE FUNCTION )', ' FOR EACH STATEMENT '))
+           || CASE WHEN tgenabled = 'O' THEN ''
+                   ELSE format(E'\nALTER TABLE %s %s TRIGGER %I;', tgrelid::regclass,
+                               CASE tgenabled WHEN 'D' THEN 'DISABLE' WHEN 'R' THEN 'ENABLE REPLICA' ELSE 'ENABLE ALWAYS' END, tgname) END
+       END
+-- In a stored tree, OLD and NEW are parameters. The condition of a statement trigger cannot read them.
+FROM pg_trigger, LATERAL (SELECT coalesce(strpos(tgqual, 'Param(') > 0, false)) condition (reads_row)
 WHERE tgtype & 1 = 1 AND coalesce(tgoldtable, tgnewtable) IS NOT NULL AND tgrelid IN (SELECT inhrelid FROM pg_inherits)
 UNION ALL
 SELECT pg_describe_object(c.tableoid, c.oid, 0),
