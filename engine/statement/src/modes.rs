@@ -24,11 +24,30 @@ pub struct Modes {
     pub(crate) suppresses_notices: Scoped<bool>,
     /// The tables that commands are indexing, rewriting or populating, each with the command's call depth.
     pub(crate) tables_in_maintenance: RefCell<Vec<(Oid, u32)>>,
+    /// The checks of existing rows that a running ALTER TABLE has put off until its end.
+    pub deferred_row_checks: RefCell<Option<DeferredRowChecks>>,
     /// Counts the suppressed notices.
     pub(crate) suppressed_notices: EventCounter,
     /// Counts the times that a function has read more of the session than its format settings. A query tree whose
     /// analysis did so cannot be rebuilt identically ([`crate::cached_analysis`]).
     pub(crate) session_reads: EventCounter,
+}
+
+/// The constraints that one ALTER TABLE will verify, with one scan of each table.
+pub struct DeferredRowChecks {
+    /// The command's call depth. Commands in the functions that it calls do their own checks.
+    pub call_depth: u32,
+    /// Each check with its table.
+    pub checks: Vec<(Oid, RowCheck)>,
+}
+
+/// A constraint that a table's existing rows must satisfy.
+#[derive(Clone, PartialEq, Eq)]
+pub enum RowCheck {
+    /// The column of this name has no NULL.
+    NotNull(String),
+    /// The CHECK constraint of this name holds.
+    Constraint(String),
 }
 
 /// A value that changes only for the lifetime of a guard.

@@ -38,6 +38,7 @@ pub const EVENT_TABLE_REWRITE: &str = "table_rewrite";
 pub(super) enum RewriteReason {
     NewColumn = 2,
     ColumnType = 4,
+    NewColumnAndType = 6,
     AccessMethod = 8,
 }
 

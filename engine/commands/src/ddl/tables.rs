@@ -9,6 +9,7 @@ pub(crate) mod foreign_table;
 pub(crate) mod inheritance;
 pub(crate) mod like;
 pub(crate) mod merge_parents;
+pub(crate) mod pending_rows;
 pub(crate) mod policy;
 pub(crate) mod replica_identity;
 pub(crate) mod rewrite;

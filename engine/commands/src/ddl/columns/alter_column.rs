@@ -7,17 +7,17 @@ use super::serial::add_serials;
 use crate::ddl::constraints::check_constraint::add_check_constraints;
 use crate::ddl::constraints::foreign_key::add_foreign_key;
 use crate::ddl::constraints::inherited_constraints::drop_constraint_in_tree;
-use crate::ddl::constraints::key_constraint::add_key;
 use crate::ddl::constraints::not_null::{clear_attnotnull, store_local_not_null};
 use crate::ddl::objects::drop::to_catalog_behavior;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::rewrite::{VersionsToCopy, evaluate_constant, rebuild_indexes, rewrite_table};
+use crate::ddl::tables::pending_rows::PendingColumns;
+use crate::ddl::tables::rewrite::evaluate_constant;
 use crate::ddl::tables::row_check::check_no_nulls;
 use crate::ddl::tables::row_type::check_not_self_containing;
 use crate::ddl::tables::toast;
 use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::Expr as Analyzed;
-use redoubt_analyze::{analyze_column_default, analyze_default, analyze_type_default};
+use redoubt_analyze::{analyze_default, analyze_type_default};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
@@ -25,7 +25,7 @@ use redoubt_exec::SessionInterface;
 use redoubt_functions::{Attribute, Oid};
 use redoubt_sql::tree::{ColumnDef, DropBehavior, Expr, Ident};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_generation_expression, with_analyze_context};
+use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 
 /// Implements ADD COLUMN. Existing rows are not changed; reading the new column in them yields the value that the
@@ -35,6 +35,7 @@ pub(crate) fn add_table_column(
     table: Oid,
     column: &ColumnDef,
     if_not_exists: bool,
+    pending: &mut PendingColumns,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
@@ -78,7 +79,7 @@ pub(crate) fn add_table_column(
     add_defaults(tx, table, &constraints.defaults).map_err(redoubt_analyze::without_position)?;
     crate::ddl::tables::row_type::check_no_default_in_stored_row_type(tx, table, attnum)?;
     if has_rows && computed {
-        fill_new_column(tx, table, attnum)?;
+        pending.add(table, attnum);
     } else if new.not_null && new.missing_value.is_none() {
         check_no_nulls(tx, &*load_relation(tx, table)?, name)?;
     }
@@ -86,39 +87,18 @@ pub(crate) fn add_table_column(
     for spec in &constraints.not_nulls {
         store_local_not_null(tx, table, spec)?;
     }
-    for key in &constraints.keys {
-        add_key(tx, table, key, true)?;
+    pending.keys.extend(std::mem::take(&mut constraints.keys).into_iter().map(|key| (table, key)));
+    // A foreign key reads the rows, and may reference one of the new keys.
+    if !constraints.foreign_keys.is_empty() {
+        pending.finish(tx)?;
     }
     for key in &constraints.foreign_keys {
         add_foreign_key(tx, table, key, true)?;
     }
-    if computed {
+    if computed && !has_rows {
         toast::drop_unneeded_toast_table(tx, table)?;
     }
     if may_need_toast { toast::sync_toast_table(tx, table, &[], false) } else { Ok(()) }
-}
-
-/// Rewrites the table to compute a new column's value for each existing row.
-pub(crate) fn fill_new_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
-    let scope = StatementScope::current(tx)?;
-    let relation = scope.relation(table)?;
-    let attribute = &relation.desc.attrs[attnum as usize - 1];
-    let value = match (attribute.generated, relation.column_default(attnum)) {
-        (0, _) => with_analyze_context(&scope, |context| analyze_column_default(&relation, attnum, context))?,
-        (_, Some(stored)) => {
-            Some(read_generation_expression(&scope, &stored.expression, attribute, &relation)?)
-        }
-        _ => None,
-    };
-    let value = value.ok_or_else(|| PgError::internal("a column that is computed has no expression"))?;
-    drop(scope);
-    crate::ddl::event_trigger::fire_table_rewrite_triggers(
-        tx,
-        &relation,
-        crate::ddl::event_trigger::RewriteReason::NewColumn,
-    )?;
-    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2], VersionsToCopy::LatestOnly)?;
-    rebuild_indexes(tx, table)
 }
 
 /// Implements DROP COLUMN.

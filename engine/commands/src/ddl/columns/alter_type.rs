@@ -5,13 +5,16 @@ use super::identity::identity_sequence;
 use super::new_column::column_collation;
 use super::recreate::ObjectsToRecreate;
 use super::type_compatibility::{RequiredConversion, have_same_index_keys, required_conversion};
+use crate::ddl::event_trigger::{RewriteReason, fire_table_rewrite_triggers};
 use crate::ddl::sequences::sequence::alter_sequence_with_rewrite;
 use crate::ddl::tables::alter_table::load_relation;
+use crate::ddl::tables::pending_rows::{ColumnValues, PendingColumns};
 use crate::ddl::tables::rewrite::{VersionsToCopy, evaluate_constant, rebuild_indexes, rewrite_table};
 use crate::ddl::tables::row_type::{check_not_self_containing, check_row_type_not_stored};
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{
-    analyze_column_conversion, analyze_default_as_type, analyze_generated, expr_references, resolve_type_name,
+    ParseExprKind, analyze_column_conversion, analyze_default_as_type, analyze_expression, analyze_generated,
+    expr_references, resolve_type_name,
 };
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
@@ -19,7 +22,7 @@ use redoubt_catalog::rows::PgAttrdef;
 use redoubt_catalog::{Index, RelKind, Relation, index_oids};
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc};
-use redoubt_sql::tree::AlterTableCommand;
+use redoubt_sql::tree::{AlterTableCommand, ColumnConstraintKind};
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
@@ -101,7 +104,50 @@ impl TypeChanges {
         Ok(true)
     }
 
-    pub(crate) fn execute(self, tx: Transaction<'_>) -> PgResult<()> {
+    /// Whether the statement's new columns can be added before the types change, and so be computed in the same
+    /// rewrite. They can if neither depends on the other. `commands` are the subcommands that are not in this set.
+    pub(crate) fn may_follow_new_columns(
+        &self,
+        tx: Transaction<'_>,
+        commands: &[&AlterTableCommand],
+    ) -> PgResult<bool> {
+        let Some((table, changes)) = self.tables.first() else { return Ok(false) };
+        let mut conversions = changes.iter().filter_map(|change| change.conversion.as_ref());
+        if !matches!(table.kind, RelKind::Table | RelKind::PartitionedTable)
+            || conversions.any(|cast| expr_references(cast).columns.contains(&0))
+        {
+            return Ok(false);
+        }
+        let scope = StatementScope::current(tx)?;
+        let shape = expression_table_info(table);
+        let is_changed = |attnum: &i16| *attnum == 0 || changes.iter().any(|change| change.attnum == *attnum);
+        for command in commands {
+            let constraints = match command {
+                AlterTableCommand::AlterType { .. } => return Ok(false),
+                AlterTableCommand::AddColumn { column, .. } => &column.constraints,
+                _ => continue,
+            };
+            for constraint in constraints {
+                let raw = match &constraint.kind {
+                    ColumnConstraintKind::References(_) => return Ok(false),
+                    ColumnConstraintKind::Check { expr, .. }
+                    | ColumnConstraintKind::Generated { expr, .. } => expr,
+                    _ => continue,
+                };
+                let analyzed = with_analyze_context(&scope, |context| {
+                    analyze_expression(raw, ParseExprKind::CheckConstraint, Some(&shape), context)
+                });
+                let analyzed = redoubt_error::propagate_transient_error(analyzed)?;
+                if analyzed.ok().is_none_or(|expr| expr_references(&expr).columns.iter().any(is_changed)) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Changes the types. A table that this rewrites also gets the values of its `pending` columns.
+    pub(crate) fn execute(self, tx: Transaction<'_>, pending: &mut PendingColumns) -> PgResult<()> {
         if self.tables.is_empty() {
             return Ok(());
         }
@@ -113,7 +159,9 @@ impl TypeChanges {
                 .try_for_each(|change| collect_column_dependents(&scope, table, change, &mut parts))?;
         }
         parts.drop_all(tx)?;
-        self.tables.into_iter().try_for_each(|(table, changes)| apply_type_changes(tx, &table, changes))?;
+        self.tables
+            .into_iter()
+            .try_for_each(|(table, changes)| apply_type_changes(tx, &table, changes, pending))?;
         parts.recreate_all(tx).map_err(redoubt_analyze::without_position)
     }
 }
@@ -122,6 +170,7 @@ fn apply_type_changes(
     tx: Transaction<'_>,
     before: &Relation,
     changes: Vec<ColumnTypeChange>,
+    pending: &mut PendingColumns,
 ) -> PgResult<()> {
     let (scope, relation) = (StatementScope::current(tx)?, load_relation(tx, before.oid)?);
     let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
@@ -153,17 +202,20 @@ fn apply_type_changes(
     }
     let rewrites = needed != RequiredConversion::None;
     if rewrites {
-        let versions = if needed == RequiredConversion::ComputeOrCheckValues {
+        let added = pending.take_values(tx, relation.oid)?;
+        let reason =
+            if added.is_empty() { RewriteReason::ColumnType } else { RewriteReason::NewColumnAndType };
+        let versions = if needed == RequiredConversion::ComputeOrCheckValues || !added.is_empty() {
             VersionsToCopy::LatestOnly
         } else {
             VersionsToCopy::All
         };
-        crate::ddl::event_trigger::fire_table_rewrite_triggers(
-            tx,
-            &relation,
-            crate::ddl::event_trigger::RewriteReason::ColumnType,
-        )?;
-        rewrite_table(tx, relation.oid, &values, [&before.desc, &desc], versions)?;
+        // USING may read a column that the statement has dropped.
+        let added_columns = &relation.desc.attrs[before.desc.len()..];
+        let old_desc = TupleDesc::new(Vec::from_iter(before.desc.attrs.iter().chain(added_columns).cloned()));
+        fire_table_rewrite_triggers(tx, &relation, reason)?;
+        let ColumnValues { defaults, generated } = added;
+        rewrite_table(tx, relation.oid, &[values, defaults, generated], [&old_desc, &desc], versions)?;
     }
     for (attnum, mut new, default) in adopted {
         new.missing_value = new.missing_value.filter(|_| !rewrites);

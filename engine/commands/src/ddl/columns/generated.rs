@@ -1,11 +1,11 @@
 //! Generated columns: SET EXPRESSION, their inheritance rules, and checks for contexts that do not allow them.
 
-use super::alter_column::{column_number, fill_new_column};
+use super::alter_column::column_number;
 use super::new_column::add_defaults;
-use crate::ddl::constraints::foreign_key::check_references;
 use crate::ddl::indexes::index_columns::IndexColumns;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree};
+use crate::ddl::tables::pending_rows::PendingColumns;
 use crate::ddl::tables::row_check::{check_no_nulls, check_rows_satisfy};
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{visit, without_position};
@@ -19,7 +19,6 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
-use std::collections::BTreeSet;
 
 /// Implements SET EXPRESSION. Stored values are recomputed and must satisfy the table's constraints.
 pub(crate) fn set_expression(
@@ -28,8 +27,8 @@ pub(crate) fn set_expression(
     name: &Ident,
     expr: &Expr,
     only: bool,
+    pending: &mut PendingColumns,
 ) -> PgResult<()> {
-    let mut keys = BTreeSet::new();
     for (oid, _) in lock_inheritance_tree(tx, table, only)? {
         let relation = load_relation(tx, oid)?;
         let attnum = column_number(&relation, name)?;
@@ -42,7 +41,7 @@ pub(crate) fn set_expression(
         if column.is_virtual() {
             check_may_set_expression(&scope, &relation, name)?;
         }
-        keys.extend(lock_foreign_key_tables(&scope, ObjectAddress::column(oid, attnum))?);
+        pending.foreign_keys.extend(lock_foreign_key_tables(&scope, ObjectAddress::column(oid, attnum))?);
         let ddl = Ddl::new(scope.store(), &scope.search_path);
         remove_expression(&ddl, &relation, attnum)?;
         ddl.remove_statistics(ObjectAddress::column(oid, attnum))?;
@@ -50,18 +49,13 @@ pub(crate) fn set_expression(
         if column.is_virtual() && relation.is_never_null(attnum) {
             check_no_nulls(tx, &*load_relation(tx, oid)?, name.as_str())?;
         } else if !column.is_virtual() && relation.has_storage() {
-            fill_new_column(tx, oid, attnum)?;
+            pending.add(oid, attnum);
             for check in relation.check_constraints().filter(|check| check.convalidated) {
-                check_rows_satisfy(
-                    tx,
-                    &relation,
-                    &check.conname,
-                    check.conbin.as_deref().unwrap_or_default(),
-                )?;
+                check_rows_satisfy(tx, &relation, &check.conname)?;
             }
         }
     }
-    keys.into_iter().try_for_each(|key| check_references(tx, key))
+    Ok(())
 }
 
 /// Locks both tables of each validated foreign key that involves the column, and returns the foreign keys' OIDs.

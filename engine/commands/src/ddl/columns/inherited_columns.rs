@@ -1,6 +1,6 @@
 //! Propagates ADD COLUMN, DROP COLUMN, ALTER TYPE and RENAME COLUMN to the tables that inherit the column.
 
-use super::alter_column::{add_table_column, column_number, fill_new_column};
+use super::alter_column::{add_table_column, column_number};
 use super::identity::{shares_identities_with_partitions, sync_identities_with_parents};
 use crate::ddl::constraints::not_null::{NotNullSpec, propagate_not_null};
 use crate::ddl::objects::lookup::check_child_owner;
@@ -14,6 +14,7 @@ use crate::ddl::objects::drop::drop_and_report;
 use crate::ddl::partitions::partition_foreign_key::propagate_foreign_key;
 use crate::ddl::partitions::partition_key::check_not_in_partition_key;
 use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree};
+use crate::ddl::tables::pending_rows::PendingColumns;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, PG_CATALOG};
 use redoubt_catalog::rows::PgAttribute;
 use redoubt_catalog::{RelKind, Relation};
@@ -33,6 +34,7 @@ pub(crate) fn add_column_to_tree(
     column: &ColumnDef,
     if_not_exists: bool,
     only: bool,
+    pending: &mut PendingColumns,
 ) -> PgResult<()> {
     let children = lock_children(tx, table)?;
     let before = load_relation(tx, table)?;
@@ -41,7 +43,7 @@ pub(crate) fn add_column_to_tree(
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     if children.is_empty() || if_not_exists && before.desc.position(column.name.as_str()).is_some() {
-        return add_table_column(tx, table, column, if_not_exists);
+        return add_table_column(tx, table, column, if_not_exists, pending);
     }
     let identity =
         |constraint: &ColumnConstraint| matches!(constraint.kind, ColumnConstraintKind::Identity { .. });
@@ -52,16 +54,20 @@ pub(crate) fn add_column_to_tree(
     if column.constraints.iter().any(identity) && !shares_identities_with_partitions(&before) {
         return refuse("cannot recursively add identity column to table that has child tables");
     }
-    add_table_column(tx, table, column, if_not_exists)?;
+    add_table_column(tx, table, column, if_not_exists, pending)?;
+    // The children inherit the NOT NULL of a primary key.
+    if !pending.keys.is_empty() {
+        pending.finish(tx)?;
+    }
     let relation = load_relation(tx, table)?;
     let row = relation.attributes.last().ok_or_else(|| PgError::internal("a column was just added"))?;
     let row = &PgAttribute { attnotnull: relation.has_inheritable_not_null(row.attnum), ..row.clone() };
     let definition = definition_of_column(tx, &relation, row)?;
     for child in &children {
-        inherit_column(tx, child.oid, row, &definition)?;
+        inherit_column(tx, child.oid, row, &definition, pending)?;
     }
     if row.attidentity != '\0' {
-        populate_identity_in_partitions(tx, table, &column.name)?;
+        populate_identity_in_partitions(tx, table, &column.name, pending)?;
     }
     if let Some(spec) = relation
         .not_null_constraint(&row.attname)
@@ -76,6 +82,7 @@ pub(crate) fn add_column_to_tree(
     }
     for key in relation.foreign_keys() {
         if before.constraints.iter().all(|known| known.oid != key.oid) {
+            pending.finish(tx)?;
             propagate_foreign_key(tx, table, key.oid, true)?;
         }
     }
@@ -83,12 +90,17 @@ pub(crate) fn add_column_to_tree(
 }
 
 /// Fills a new identity column in the existing rows of all partitions.
-fn populate_identity_in_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
+fn populate_identity_in_partitions(
+    tx: Transaction<'_>,
+    table: Oid,
+    column: &Ident,
+    pending: &mut PendingColumns,
+) -> PgResult<()> {
     sync_identities_with_parents(tx, table)?;
     for (oid, _) in lock_inheritance_tree(tx, table, false)? {
         let partition = load_relation(tx, oid)?;
         if partition.has_storage() {
-            fill_new_column(tx, oid, column_number(&partition, column)?)?;
+            pending.add(oid, column_number(&partition, column)?);
         }
     }
     Ok(())
@@ -99,6 +111,7 @@ fn inherit_column(
     table: Oid,
     row: &PgAttribute,
     definition: &ColumnDef,
+    pending: &mut PendingColumns,
 ) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
     check_child_owner(tx, table)?;
@@ -122,7 +135,7 @@ fn inherit_column(
         return Ok(());
     }
     let children = lock_children(tx, table)?;
-    add_table_column(tx, table, definition, false)?;
+    add_table_column(tx, table, definition, false, pending)?;
     let attnum = load_relation(tx, table)?.attributes.len() as i16;
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.search_path).change_column(table, attnum, |own| {
@@ -132,7 +145,7 @@ fn inherit_column(
         own.attnotnull |= row.attnotnull && own.atthasmissing;
     })?;
     drop(scope);
-    children.iter().try_for_each(|child| inherit_column(tx, child.oid, row, definition))
+    children.iter().try_for_each(|child| inherit_column(tx, child.oid, row, definition, pending))
 }
 
 /// Builds the column definition that would add this column to another table.

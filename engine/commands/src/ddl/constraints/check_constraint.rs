@@ -107,12 +107,12 @@ fn add_check_constraint(
         enforced,
         is_local: spec.inherited_count == 0,
         inherited_count: spec.inherited_count,
-        expression: Some(text.clone()),
+        expression: Some(text),
         referenced_objects: references.objects,
         ..NewConstraint::new('c', relation.namespace, table, name.as_str())
     })?;
     if validate {
-        check_rows_satisfy(tx, &relation, &name, &text)?;
+        check_rows_satisfy(tx, &relation, &name)?;
     }
     Ok(name)
 }
@@ -157,7 +157,7 @@ fn merge_check_constraint(
     report_constraint_merge(scope.tx, name);
     let validate = enforced && !old.conenforced && !spec.attributes.not_valid;
     if validate {
-        check_rows_satisfy(scope.tx, table, name, text)?;
+        check_rows_satisfy(scope.tx, table, name)?;
     }
     // A constraint that a partition shares with its parent counts as purely inherited.
     let partition = table.class.relispartition;

@@ -52,7 +52,7 @@ pub(crate) fn validate_constraint(tx: Transaction<'_>, table: Oid, name: &Ident)
         return Ok(());
     }
     match (&constraint.conbin, relation.not_null_column(constraint)) {
-        (Some(condition), _) => check_rows_satisfy(tx, &relation, name.as_str(), condition)?,
+        (Some(_), _) => check_rows_satisfy(tx, &relation, name.as_str())?,
         (_, Some(column)) => check_no_nulls(tx, &relation, &column.attname)?,
         _ => return validate_foreign_key(tx, constraint),
     }

@@ -8,6 +8,7 @@ use super::alter_settings::{
     drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
 };
 use super::inheritance::{add_parent, lock_inheritance_tree, lock_inheritance_tree_in_mode, remove_parent};
+use super::pending_rows::{PendingColumns, with_deferred_row_checks};
 use super::policy::set_row_security;
 use super::replica_identity::set_replica_identity;
 use super::trigger::enable_triggers;
@@ -18,9 +19,11 @@ use crate::ddl::columns::alter_column::{
 };
 use crate::ddl::columns::alter_type::TypeChanges;
 use crate::ddl::columns::column_storage;
+use crate::ddl::columns::generated::set_expression;
 use crate::ddl::columns::identity::{add_identity, change_identity_in_tree, drop_identity, set_identity};
 use crate::ddl::columns::inherited_columns::add_column_to_tree;
 use crate::ddl::constraints::alter_constraint::alter_constraint;
+use crate::ddl::constraints::foreign_key::check_references;
 use crate::ddl::constraints::inherited_constraints::{
     add_constraint_recursively, validate_constraint_in_tree,
 };
@@ -77,24 +80,10 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     } else {
         Vec::new()
     };
-    let (only, roots) = (!alter.relation.inherit, [&[relation.oid][..], &typed].concat());
-    let (mut types, mut others) = (TypeChanges::default(), Vec::new());
-    for command in commands {
-        if !types.add(tx, &roots, command, only)? {
-            others.push(command);
-        }
-    }
-    let run = |command: &&AlterTableCommand| {
-        execute_subcommand(tx, &relation, command, only)?;
-        typed
-            .iter()
-            .try_for_each(|table| execute_subcommand(tx, &*load_relation(tx, *table)?, command, false))
-    };
-    let (drops, rest) =
-        others.split_at(others.partition_point(|command| pass_for_command(command) == AlterTablePass::Drop));
-    drops.iter().try_for_each(run)?;
-    types.execute(tx)?;
-    rest.iter().try_for_each(run)?;
+    let mut pending = PendingColumns::default();
+    let only = !alter.relation.inherit;
+    with_deferred_row_checks(tx, || execute_passes(tx, &relation, &typed, commands, only, &mut pending))?;
+    pending.foreign_keys.into_iter().try_for_each(|key| check_references(tx, key))?;
     // ADD COLUMN takes care of the TOAST table itself.
     let only_adds =
         alter.commands.iter().all(|command| pass_for_command(command) == AlterTablePass::AddColumn);
@@ -105,12 +94,52 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     }
 }
 
+/// Executes subcommands, which are sorted by pass, on a relation and on the tables of its type.
+fn execute_passes(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    typed_tables: &[Oid],
+    commands: Vec<&AlterTableCommand>,
+    only: bool,
+    pending: &mut PendingColumns,
+) -> PgResult<()> {
+    let roots = [&[relation.oid][..], typed_tables].concat();
+    let mut types = TypeChanges::default();
+    let mut others = Vec::new();
+    for command in commands {
+        if !types.add(tx, &roots, command, only)? {
+            others.push(command);
+        }
+    }
+    let run = |commands: &[&AlterTableCommand], pending: &mut PendingColumns| -> PgResult<()> {
+        for command in commands {
+            execute_subcommand(tx, relation, command, only, pending)?;
+            for table in typed_tables {
+                execute_subcommand(tx, &*load_relation(tx, *table)?, command, false, pending)?;
+            }
+        }
+        Ok(())
+    };
+    let end_of = |pass| others.partition_point(|command| pass_for_command(command) <= pass);
+    let types_at = match types.may_follow_new_columns(tx, &others)? {
+        true => end_of(AlterTablePass::AddColumn),
+        false => end_of(AlterTablePass::Drop),
+    };
+    let values_at = end_of(AlterTablePass::SetExpression);
+    run(&others[..types_at], pending)?;
+    types.execute(tx, pending)?;
+    run(&others[types_at..values_at], pending)?;
+    pending.finish(tx)?;
+    run(&others[values_at..], pending)
+}
+
 /// Executes one subcommand. With `only`, the table's descendants are left unchanged where possible.
 fn execute_subcommand(
     tx: Transaction<'_>,
     relation: &Relation,
     command: &AlterTableCommand,
     only: bool,
+    pending: &mut PendingColumns,
 ) -> PgResult<()> {
     use AlterTableCommand as C;
     let oid = relation.oid;
@@ -118,7 +147,7 @@ fn execute_subcommand(
         C::AddConstraint(constraint) => add_constraint_with_not_null(tx, oid, constraint, only),
         C::AddColumn { if_not_exists, column } => {
             let is_new = relation.desc.position(column.name.as_str()).is_none() || !if_not_exists;
-            add_column_to_tree(tx, oid, column, *if_not_exists, only)?;
+            add_column_to_tree(tx, oid, column, *if_not_exists, only, pending)?;
             let options = if is_new { &column.options[..] } else { &[] };
             foreign_table::set_options(tx, oid, Some(&column.name), options)
         }
@@ -167,9 +196,9 @@ fn execute_subcommand(
         C::AlterType { .. } => {
             let mut again = TypeChanges::default();
             again.add(tx, &[oid], command, only)?;
-            again.execute(tx)
+            again.execute(tx, pending)
         }
-        C::OwnerTo(role) => alter_relation_owner(tx, oid, role),
+        C::SetExpression { name, expr } => set_expression(tx, oid, name, expr, only, pending),
         C::SetColumnOptions { name, options } => set_column_options(tx, oid, name, options, false),
         C::ResetColumnOptions { name, options } => set_column_options(tx, oid, name, options, true),
         C::SetOptions(options) | C::ResetOptions(options) => {
@@ -190,15 +219,13 @@ fn execute_subcommand(
 fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, only: bool) -> PgResult<()> {
     use AlterTableCommand as C;
     match command {
+        C::OwnerTo(role) => alter_relation_owner(tx, oid, role),
         C::SetTablespace(name) => crate::ddl::databases::tablespace::assign_tablespace(tx, oid, Some(name)),
         C::SetCompression { name, method } => column_storage::set_compression(tx, oid, name, method),
         C::ForeignOptions { column, options } => {
             foreign_table::set_options(tx, oid, column.as_ref(), options)
         }
         C::OfType(name) => typed_table::set_of_type(tx, oid, Some(name)),
-        C::SetExpression { name, expr } => {
-            crate::ddl::columns::generated::set_expression(tx, oid, name, expr, only)
-        }
         C::AlterConstraint { name, inherit, attributes } => {
             alter_constraint(tx, oid, name, *inherit, *attributes, only)
         }

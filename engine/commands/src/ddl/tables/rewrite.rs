@@ -56,28 +56,34 @@ pub(crate) fn build_row_evaluator(
     Ok(RowEvaluator::new(compile_row_program(exprs, desc, &planner)?))
 }
 
-/// Rewrites a table that the transaction has locked. `values` gives, by attribute number, the expression over the old
-/// row for each column that changes. `descs` are the old and new row descriptors.
+/// Rewrites a table that the transaction has locked. Each of the `stages` gives, by attribute number, expressions for
+/// columns that change. They read the row as the earlier stages have left it. `descs` are the old and new row
+/// descriptors.
 ///
 /// # Errors
 /// `23502` if a NOT NULL column gets a NULL, or an error from the expressions or the indexes.
 pub(crate) fn rewrite_table(
     tx: Transaction<'_>,
     table: Oid,
-    values: &[(i16, Expr)],
+    stages: &[Vec<(i16, Expr)>],
     descs: [&TupleDesc; 2],
     versions: VersionsToCopy,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_row_type_not_stored(&scope, &*scope.relation(table)?)?;
-    let exprs: Vec<Expr> =
-        values.iter().map(|(_, expr)| with_constant_tableoid(expr.clone(), table)).collect();
-    let mut evaluator = self::build_row_evaluator(&scope, &exprs, descs[0])?;
+    let mut evaluators = Vec::new();
+    for values in stages.iter().filter(|values| !values.is_empty()) {
+        let exprs =
+            Vec::from_iter(values.iter().map(|(_, expr)| with_constant_tableoid(expr.clone(), table)));
+        evaluators.push((values, self::build_row_evaluator(&scope, &exprs, descs[0])?));
+    }
     scope.with_executor(|context| {
         rewrite_rows(tx, table, descs, versions, |row| {
-            evaluator.evaluate(context, row)?;
-            for (at, (attnum, _)) in values.iter().enumerate() {
-                row[*attnum as usize - 1] = evaluator.output_value(at).clone();
+            for (values, evaluator) in &mut evaluators {
+                evaluator.evaluate(context, row)?;
+                for (at, (attnum, _)) in values.iter().enumerate() {
+                    row[*attnum as usize - 1] = evaluator.output_value(at).clone();
+                }
             }
             Ok(())
         })

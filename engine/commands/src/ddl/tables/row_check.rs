@@ -1,5 +1,6 @@
 //! Validates a table's existing rows by running queries that search for a violation.
 
+use super::pending_rows::{defer_row_check, is_unverified};
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{Params, equal};
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
@@ -7,8 +8,9 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
-use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
+use redoubt_sql::tree::{DmlStatement, Expr, QueryBody, TableRef};
 use redoubt_statement::in_use::StatementCallerKind;
+use redoubt_statement::modes::RowCheck;
 use redoubt_statement::pipeline::{PlanOptions, StatementOrigin};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -36,14 +38,43 @@ pub(crate) fn call_function(tx: Transaction<'_>, function: Oid, arguments: &str)
 
 /// Whether a condition, given in its stored form, is false for any current row of the FROM item `from`.
 pub(crate) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) -> PgResult<bool> {
+    any_row_matches(tx, from, negated(condition)?)
+}
+
+fn negated(stored_condition: &str) -> PgResult<Expr> {
+    Ok(Expr::Not { arg: Box::new(redoubt_sql::parse_expression(stored_condition)?), pos: 0 })
+}
+
+fn any_row_matches(tx: Transaction<'_>, from: &str, condition: Expr) -> PgResult<bool> {
     let mut dml = parse_internal_query(&format!("SELECT 1 FROM {from}"))?;
     if let DmlStatement::Select(query) = &mut dml
         && let QueryBody::Select(select) = &mut query.body
     {
-        select.where_clause =
-            Some(Expr::Not { arg: Box::new(redoubt_sql::parse_expression(condition)?), pos: 0 });
+        select.where_clause = Some(condition);
     }
     Ok(!run_with_latest_snapshot(tx, &|_| Ok(dml.clone()), 1)?.is_empty())
+}
+
+/// Scans `from` until one of the conditions holds for a row, and returns that condition's index.
+fn first_match(tx: Transaction<'_>, from: &str, mut conditions: Vec<Expr>) -> PgResult<Option<usize>> {
+    // A lone condition can use an index.
+    if conditions.len() == 1 {
+        return Ok(any_row_matches(tx, from, conditions.remove(0))?.then_some(0));
+    }
+    let whens = String::from_iter((0..conditions.len()).map(|at| format!(" WHEN true THEN {at}")));
+    let text =
+        format!("SELECT n FROM (SELECT CASE{whens} END FROM {from} OFFSET 0) s (n) WHERE n IS NOT NULL");
+    let mut dml = parse_internal_query(&text)?;
+    if let DmlStatement::Select(query) = &mut dml
+        && let QueryBody::Select(outer) = &mut query.body
+        && let [TableRef::Subquery { query, .. }] = &mut outer.from[..]
+        && let QueryBody::Select(inner) = &mut query.body
+        && let Expr::Case(case) = &mut inner.targets[0].expr
+    {
+        case.whens.iter_mut().zip(conditions).for_each(|(when, condition)| when.condition = condition);
+    }
+    let rows = run_with_latest_snapshot(tx, &|_| Ok(dml.clone()), 1)?;
+    rows.first().map(|row| Ok(row[0].as_int4()? as usize)).transpose()
 }
 
 pub(crate) fn parse_internal_query(text: &str) -> PgResult<DmlStatement> {
@@ -93,22 +124,46 @@ fn run_with_latest_snapshot(
 /// # Errors
 /// `23502` if it does.
 pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<()> {
-    let text = format!(
-        "SELECT 1 FROM ONLY {} WHERE {} IS NOT DISTINCT FROM NULL",
-        qualified_table_name(tx, table)?,
-        quote_identifier(column)
-    );
+    let check = RowCheck::NotNull(column.into());
     // Constraints on a foreign table are assumed to hold.
     if table.kind == RelKind::ForeignTable
         || is_not_null_by_check_constraint(tx, table, column)?
-        || query_with_latest_snapshot(tx, &text, 1)?.is_empty()
+        || defer_row_check(tx, table.oid, &check)
     {
         return Ok(());
     }
-    let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
-    Err(PgError::new(code::NOT_NULL_VIOLATION, message)
-        .table(schema_name(tx, table)?, &*table.name)
-        .column(column))
+    verify_rows(tx, table, &[check])
+}
+
+/// Verifies constraints of a table in one scan.
+///
+/// # Errors
+/// `23502` or `23514` for the first row that violates one.
+pub(crate) fn verify_rows(tx: Transaction<'_>, table: &Relation, checks: &[RowCheck]) -> PgResult<()> {
+    let violations = checks.iter().map(|check| match check {
+        RowCheck::NotNull(column) => {
+            redoubt_sql::parse_expression(&format!("{} IS NOT DISTINCT FROM NULL", quote_identifier(column)))
+        }
+        RowCheck::Constraint(name) => {
+            let row = table.constraints.iter().find(|row| *row.conname == **name);
+            let missing = || PgError::internal(format!("cache lookup failed for constraint {name}"));
+            negated(row.and_then(|row| row.conbin.as_deref()).ok_or_else(missing)?)
+        }
+    });
+    let from = format!("ONLY {}", qualified_table_name(tx, table)?);
+    let Some(at) = first_match(tx, &from, violations.collect::<PgResult<_>>()?)? else { return Ok(()) };
+    let error = match &checks[at] {
+        RowCheck::NotNull(column) => {
+            let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
+            PgError::new(code::NOT_NULL_VIOLATION, message).column(column.as_str())
+        }
+        RowCheck::Constraint(name) => {
+            let message =
+                format!("check constraint \"{name}\" of relation \"{}\" is violated by some row", table.name);
+            PgError::new(code::CHECK_VIOLATION, message).constraint(name.as_str())
+        }
+    };
+    Err(error.table(schema_name(tx, table)?, &*table.name))
 }
 
 /// Whether a validated CHECK constraint proves that the column has no NULLs. The column's own NOT NULL flag is ignored,
@@ -124,7 +179,10 @@ fn is_not_null_by_check_constraint(tx: Transaction<'_>, table: &Relation, column
 /// Returns the conjuncts of a table's validated CHECK constraints. None of them is false for any row.
 fn validated_check_conjuncts(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Analyzed>> {
     let mut known = Vec::new();
-    for row in table.check_constraints().filter(|row| row.convalidated) {
+    for row in table
+        .check_constraints()
+        .filter(|row| row.convalidated && !is_unverified(scope.tx, table.oid, &row.conname))
+    {
         let rules = scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
             context.catalog.table_write_info(table.oid)
         })?;
@@ -169,26 +227,17 @@ pub(crate) fn constraints_imply(
     })
 }
 
-/// Checks that all rows satisfy a CHECK constraint.
+/// Checks that all rows satisfy a CHECK constraint. ALTER TABLE does so at its end.
 ///
 /// # Errors
 /// `23514` if a row does not.
-pub(crate) fn check_rows_satisfy(
-    tx: Transaction<'_>,
-    table: &Relation,
-    constraint: &str,
-    condition: &str,
-) -> PgResult<()> {
-    if table.kind == RelKind::ForeignTable
-        || !any_row_fails(tx, &format!("ONLY {}", qualified_table_name(tx, table)?), condition)?
-    {
+pub(crate) fn check_rows_satisfy(tx: Transaction<'_>, table: &Relation, constraint: &str) -> PgResult<()> {
+    let check = RowCheck::Constraint(constraint.into());
+    if table.kind == RelKind::ForeignTable || defer_row_check(tx, table.oid, &check) {
         return Ok(());
     }
-    let message =
-        format!("check constraint \"{constraint}\" of relation \"{}\" is violated by some row", table.name);
-    Err(PgError::new(code::CHECK_VIOLATION, message)
-        .table(schema_name(tx, table)?, &*table.name)
-        .constraint(constraint))
+    // The constraint may be newer than `table`.
+    verify_rows(tx, &*super::alter_table::load_relation(tx, table.oid)?, &[check])
 }
 
 /// Returns a table's quoted, schema-qualified name.
