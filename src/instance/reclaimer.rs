@@ -66,8 +66,8 @@ fn run_space_reclaim_round(engine: &Engine, spare_disk_bytes: Option<u64>) -> Pg
     Ok(engine.txns().truncate_status_pages()? || engine.txns().trim_commit_timestamps()?)
 }
 
-/// Returns how much more can be written if a node's disk is about to fill. The nodes do not say how much is left, but
-/// on one machine the writer's directory shares their disk.
+/// Returns how much more can be written if full disks are about to stop writes. The nodes do not say how much is left,
+/// but on one machine the writer's directory shares their disk.
 fn spare_disk_bytes(volume: &Volume, directory: &Path) -> Option<u64> {
     if !volume.is_disk_low() {
         return None;
@@ -75,6 +75,8 @@ fn spare_disk_bytes(volume: &Volume, directory: &Path) -> Option<u64> {
     if matches!(volume.reserve_unless_stalled(1, 0), Err(VolumeError::DiskFull)) {
         return Some(0);
     }
-    let shortfall = redoubt_archive::free_space_shortfall_bytes(directory, LOW_DISK_BYTES).unwrap_or(0);
-    Some(LOW_DISK_BYTES.saturating_sub(shortfall))
+    match redoubt_archive::free_space_shortfall_bytes(directory, LOW_DISK_BYTES).unwrap_or(0) {
+        0 => volume.are_half_of_disks_low().then_some(LOW_DISK_BYTES),
+        shortfall => Some(LOW_DISK_BYTES.saturating_sub(shortfall)),
+    }
 }

@@ -8,12 +8,13 @@
 //! reserve first, so the writer keeps few bytes in flight while a disk is nearly full.
 
 use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::{Duration, Instant};
 
 use redoubt_page::Lsn;
 use redoubt_protocol::{
-    Address, DISK_RESERVE_USE_DURATION, Message, StatusRequest, USE_DISK_RESERVE_REQUEST_ID,
+    Address, DISK_RESERVE_USE_DURATION, Message, NodeId, StatusRequest, USE_DISK_RESERVE_REQUEST_ID,
 };
 
 use crate::core::VolumeCore;
@@ -66,6 +67,8 @@ pub(crate) struct DiskFullState {
     pub(crate) timeout: Duration,
     /// When a node last reported that its disk is nearly full.
     last_low_space_notice_at: Option<Instant>,
+    /// The same for each node.
+    low_space_notices: BTreeMap<NodeId, Instant>,
     /// If an operation that frees disk space is waiting for an LSN to become durable: that LSN, and when the wait
     /// began.
     space_freeing_wait: Option<(Lsn, Instant)>,
@@ -79,6 +82,7 @@ impl Default for DiskFullState {
             full_since: None,
             timeout: Duration::from_secs(10),
             last_low_space_notice_at: None,
+            low_space_notices: BTreeMap::new(),
             space_freeing_wait: None,
             disk_reserve_requested_at: None,
         }
@@ -105,6 +109,12 @@ impl DiskFullState {
     pub(crate) fn is_low_on_space(&self) -> bool {
         self.full_since.is_some()
             || self.last_low_space_notice_at.is_some_and(|at| at.elapsed() <= LOW_DISK_NOTICE_LIFETIME)
+    }
+
+    /// Whether at least half of these nodes have recently reported that their disks are nearly full.
+    pub(crate) fn are_half_low_on_space(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        let notices = nodes.iter().filter_map(|node| self.low_space_notices.get(node));
+        2 * notices.filter(|at| at.elapsed() <= LOW_DISK_NOTICE_LIFETIME).count() >= nodes.len()
     }
 
     /// Records that this thread is waiting for `lsn` to become durable. Does nothing unless the thread's appends free
@@ -138,10 +148,13 @@ impl DiskFullState {
 
 impl VolumeCore {
     /// Handles a node's notice that its disk is nearly full. The node repeats it once a second.
-    pub(crate) fn on_disk_low(&self) {
+    pub(crate) fn on_disk_low(&self, from: Address) {
         let mut writing = self.write_state.lock();
         self.budget_pool.release_unused_budgets(&mut writing);
         writing.disk_full.last_low_space_notice_at = Some(Instant::now());
+        if let Some(node) = writing.nodes_by_segment.get(&from.segment).copied() {
+            writing.disk_full.low_space_notices.insert(node, Instant::now());
+        }
     }
 
     /// Handles a notice that the node of the segment `from` has no space for records. The node repeats it once a
@@ -169,6 +182,24 @@ impl VolumeCore {
                 node,
                 Message::StatusRequest(StatusRequest { to: from, request: USE_DISK_RESERVE_REQUEST_ID }),
             );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disks_count_as_low_once_they_endanger_the_write_quorum() {
+        for (copies, low, expected) in
+            [(6, 2, false), (6, 3, true), (3, 1, false), (3, 2, true), (1, 1, true)]
+        {
+            let low_space_notices =
+                (0..low).chain([9]).map(|node| (NodeId::new(node), Instant::now())).collect();
+            let state = DiskFullState { low_space_notices, ..DiskFullState::default() };
+            let nodes = (0..copies).map(NodeId::new).collect();
+            assert_eq!(state.are_half_low_on_space(&nodes), expected, "{low} of {copies}");
         }
     }
 }

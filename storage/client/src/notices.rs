@@ -44,7 +44,7 @@ impl VolumeCore {
         match SpaceNotice::from_message(message) {
             None => return false,
             Some(SpaceNotice::DiskFull) => self.on_disk_full(message.address()),
-            Some(SpaceNotice::DiskLow) => self.on_disk_low(),
+            Some(SpaceNotice::DiskLow) => self.on_disk_low(message.address()),
             Some(SpaceNotice::LogUsage(permille)) => self.record_log_usage(message.address(), permille),
             Some(SpaceNotice::Credit(credit)) => {
                 let mut writing = self.write_state.lock();

@@ -187,6 +187,12 @@ impl Volume {
         self.core.write_state.lock().disk_full.is_low_on_space()
     }
 
+    /// Whether the disks of so many nodes are nearly full that no write quorum may be left when they fill.
+    pub fn are_half_of_disks_low(&self) -> bool {
+        let writing = self.core.write_state.lock();
+        writing.disk_full.are_half_low_on_space(&writing.nodes_by_segment.values().copied().collect())
+    }
+
     /// Like `reserve`, but returns `None` instead of waiting.
     ///
     /// # Errors

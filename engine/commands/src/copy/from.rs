@@ -517,7 +517,9 @@ fn truncate_for_context(text: &str) -> String {
 fn check_fillable(scope: &StatementScope<'_>, target: &CopyTarget, options: &CopyOptions) -> PgResult<()> {
     match target.relation.kind {
         RelKind::ForeignTable if options.freeze => check_may_freeze(scope, target),
-        RelKind::ForeignTable => scope.catalog().check_foreign_table_writable(&target.relation, "insert into"),
+        RelKind::ForeignTable => {
+            scope.catalog().check_foreign_table_writable(&target.relation, "insert into")
+        }
         _ => target.check_relkind_for_copy_from(),
     }
 }
