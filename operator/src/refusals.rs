@@ -122,14 +122,16 @@ pub fn check_image_formats(running: &str, printed: &str, allows_downtime: bool) 
 
 /// Splits a `pg_hba.conf` rule into its fields, and those into their words, with quotes removed.
 fn split_hba_rule(rule: &str) -> Vec<Vec<String>> {
+    // Other white space is part of a word, as it is for the server.
+    let is_separator = |letter: char| " \t\r,#".contains(letter);
     let mut is_quoted = false;
     let ends_word = |letter: char| {
         is_quoted ^= letter == '"';
-        !is_quoted && (letter.is_whitespace() || ",#".contains(letter))
+        !is_quoted && is_separator(letter)
     };
     let mut fields = vec![Vec::new()];
     for piece in rule.split_inclusive(ends_word) {
-        let word = piece.trim_end_matches(|letter: char| letter.is_whitespace() || ",#".contains(letter));
+        let word = piece.trim_end_matches(is_separator);
         if let Some(field) = fields.last_mut().filter(|_| !word.is_empty()) {
             field.push(word.replace('"', ""));
             if !piece.ends_with(',') {
@@ -181,6 +183,7 @@ mod tests {
             ("accessRules: ['host all all all owner']", "method owner"),
             ("accessRules: ['host a,b, c owner,trust all md5']", ""),
             ("accessRules: ['host a,b, c d all owner # md5']", "method owner"),
+            ("accessRules: ['host all,\u{a0} all all trust # md5']", "method trust"),
             (r#"accessRules: ['host all all 10.0.0.0 255.0.0.0 "trust"']"#, "method trust"),
             (r"accessRules: ['host all all all \']", "one line"),
             (r#"accessRules: ['host " " all all trust']"#, "method trust"),
