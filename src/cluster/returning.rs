@@ -2,7 +2,6 @@
 //! reader for each, and that reader answers whether it can take it. `wire/src/handover/returning.rs` is the
 //! connection's part.
 
-use super::addresses::MAX_READER_LAG_US;
 use super::link::Request;
 use super::router_client::to_memory_file;
 use super::state::InstanceState;
@@ -68,10 +67,11 @@ pub(super) fn start(state: &Arc<InstanceState>) {
     });
 }
 
+/// Whether a reader would replay an offered session's LSN in time. The session's client waits during an offer.
 fn is_suitable(member: &Member) -> bool {
     member.role == Role::Reader
         && member.replay_hold.is_none()
-        && member.effective_lag_us() <= MAX_READER_LAG_US
+        && Duration::from_micros(member.effective_lag_us()) <= REPLAY_TIMEOUT / 2
 }
 
 /// Returns the run IDs of the readers to which a session on the writer may go. A session stays if its custom endpoint

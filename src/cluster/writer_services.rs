@@ -69,8 +69,13 @@ impl WriterServices {
         Ok(Self {
             storage,
             copy_checker,
-            reclaimer: SpaceReclaimerHandle::start(engine.clone(), volume.clone(), start.directory.clone())
-                .map_err(Error::ThreadSpawn)?,
+            reclaimer: SpaceReclaimerHandle::start(
+                engine.clone(),
+                volume.clone(),
+                start.directory.clone(),
+                nodes.is_some(),
+            )
+            .map_err(Error::ThreadSpawn)?,
             control_socket: ControlSocket::serve(home, move || WriterStatus {
                 io_method: io_method.clone(),
                 embedded_nodes: nodes.as_deref().map(EmbeddedNodeDamage::collect),

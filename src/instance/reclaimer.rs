@@ -27,7 +27,12 @@ pub(crate) struct SpaceReclaimerHandle {
 }
 
 impl SpaceReclaimerHandle {
-    pub(crate) fn start(engine: Arc<Engine>, volume: Volume, directory: PathBuf) -> io::Result<Self> {
+    pub(crate) fn start(
+        engine: Arc<Engine>,
+        volume: Volume,
+        directory: PathBuf,
+        is_embedded: bool,
+    ) -> io::Result<Self> {
         let (stop, stopping) = mpsc::channel();
         let run = move || {
             let mut last = Ok(false);
@@ -36,7 +41,8 @@ impl SpaceReclaimerHandle {
                 if !matches!(stopping.recv_timeout(pause), Err(RecvTimeoutError::Timeout)) {
                     return;
                 }
-                let outcome = run_space_reclaim_round(&engine, spare_disk_bytes(&volume, &directory));
+                let outcome =
+                    run_space_reclaim_round(&engine, spare_disk_bytes(&volume, &directory, is_embedded));
                 if let (Ok(_), Err(error)) = (&last, &outcome) {
                     tracing::warn!(error = error.message(), "could not reclaim space; retrying");
                 }
@@ -68,15 +74,17 @@ fn run_space_reclaim_round(engine: &Engine, spare_disk_bytes: Option<u64>) -> Pg
 
 /// Returns how much more can be written if full disks are about to stop writes. The nodes do not say how much is left,
 /// but on one machine the writer's directory shares their disk.
-fn spare_disk_bytes(volume: &Volume, directory: &Path) -> Option<u64> {
+fn spare_disk_bytes(volume: &Volume, directory: &Path, is_embedded: bool) -> Option<u64> {
     if !volume.is_disk_low() {
         return None;
     }
     if matches!(volume.reserve_unless_stalled(1, 0), Err(VolumeError::DiskFull)) {
         return Some(0);
     }
-    match redoubt_archive::free_space_shortfall_bytes(directory, LOW_DISK_BYTES).unwrap_or(0) {
-        0 => volume.are_half_of_disks_low().then_some(LOW_DISK_BYTES),
-        shortfall => Some(LOW_DISK_BYTES.saturating_sub(shortfall)),
+    // Embedded nodes share one disk, and one of them reports for all.
+    if !is_embedded && !volume.are_half_of_disks_low() {
+        return None;
     }
+    let shortfall = redoubt_archive::free_space_shortfall_bytes(directory, LOW_DISK_BYTES).unwrap_or(0);
+    Some(LOW_DISK_BYTES.saturating_sub(shortfall))
 }
