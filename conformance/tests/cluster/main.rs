@@ -16,6 +16,7 @@ mod histories;
 mod horizons;
 mod import;
 mod index_maintenance;
+mod long_repairs;
 mod machines;
 mod maintenance;
 mod migrations;

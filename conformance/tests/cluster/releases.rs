@@ -48,6 +48,12 @@ fn has_current_format(old: &Path) -> bool {
     storage_format(old) == storage_format(&redoubt_binary())
 }
 
+/// Returns the checksum and name of every file in a data directory, except the server's log and its locks.
+fn digest_of_files(dir: &Path) -> String {
+    let script = "find . -type f ! -path './log/*' ! -name '*.lock' ! -name '*.pid' -exec cksum {} + | sort";
+    command_output(Command::new("sh").args(["-c", script]).current_dir(dir)).expect("the files are readable")
+}
+
 fn check_documents(mut client: Client) {
     (1..=20).for_each(|n| client.assert_result(&format!("SELECT count(*) FROM v WHERE j = '[{n}]'"), "1"));
 }
@@ -98,6 +104,15 @@ fn every_process_layout_upgrades_from_the_last_release_under_load() {
                 .expect_err("refused")
         };
         assert!(start_old().contains("has format version 8"));
+        if mode.is_empty() {
+            // Simulate a machine that missed the upgrade.
+            fs::write(dir.join("REDOUBT_VERSION"), format!("{}\nembedded\n", storage_format(&old)))
+                .expect("written");
+            let before = digest_of_files(&dir);
+            let error = start_old();
+            assert!(error.contains("its identity cannot be read"), "{error}");
+            assert_eq!(digest_of_files(&dir), before);
+        }
         fs::remove_dir_all(home).expect("removed");
     }
 }

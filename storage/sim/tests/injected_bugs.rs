@@ -59,6 +59,22 @@ fn deleting_the_last_copy_of_a_page_is_caught() {
 }
 
 #[test]
+fn commits_and_repairs_that_do_not_finish_are_caught() {
+    for (bug, symptom) in [
+        (InjectedBug::HeldChunksNotSetAside, "a commit waits"),
+        (InjectedBug::TransferNeedsItsPin, "a repair does not end"),
+    ] {
+        let injected_bugs = InjectedBugs { protocol: bug, flush: FlushBug::None };
+        let options =
+            Options { injected_bugs, has_large_volume: true, has_tail_segments: true, ..Options::default() };
+        let mut failures = SEEDS
+            .filter_map(|seed| run(seed, &options, Trace::Off).failure)
+            .inspect(|failure| println!("{bug:?}: {failure}"));
+        assert!(failures.any(|failure| failure.contains(symptom)), "{bug:?}");
+    }
+}
+
+#[test]
 fn a_pipelining_bug_is_caught() {
     let bugs = InjectedBugs { protocol: InjectedBug::FirstAckCoversAllBatches, flush: FlushBug::None };
     let options = Options { injected_bugs: bugs, pipelines_write_batches: true, ..Options::default() };
@@ -113,6 +129,8 @@ fn state_machine_bugs_are_caught() {
         (InjectedBug::ImagesUsedAfterTrimming, Script::FullSegmentsDown),
         (InjectedBug::HeldChunksNotSetAside, Script::LongAbsence),
         (InjectedBug::ResumedTransferEndsTooLate, Script::SlowRefill),
+        (InjectedBug::EveryTailSubstitutes, Script::Substitution),
+        (InjectedBug::RetiredPagesRemovedEarly, Script::LastCopyLeaves),
     ];
     let by_scripts = by_scripts.map(|(bug, script)| (bug, Some(script)));
     let mut missed = Vec::new();
