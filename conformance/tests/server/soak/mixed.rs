@@ -16,7 +16,8 @@ use std::process::{Child, Command, Stdio};
 const SAMPLES_PER_THIRD: usize = 8;
 /// Transactions per second, unless `SOAK_RATE` is set. A fixed rate leaves both servers the same garbage.
 const DEFAULT_RATE: &str = "100";
-/// The length of the run unless `SOAK_MINUTES` is set.
+/// The length of the run unless `SOAK_MINUTES` is set. Page files and caches are still filling at its end, so it
+/// measures only the relations.
 const SHORT_RUN_MINUTES: usize = 3;
 const LOG_BYTES: u64 = 256 << 20;
 /// Growth by one extent does not count, since that is more than a tenth of a small relation.
@@ -98,7 +99,11 @@ fn every_kind_of_storage_levels_off() {
                 server.log_tail()
             );
         }
-        own.push(measure_cluster(&server));
+        own.push(if minutes > SHORT_RUN_MINUTES {
+            measure_cluster(&server)
+        } else {
+            measure_relations(server.port)
+        });
         reference.push(measure_relations(postgres.port));
     }
     for report in &mut reports {
