@@ -57,10 +57,12 @@ pub(crate) fn with_measures(stats: NodeStats, kind: &NodeKind, measures: Measure
         _ => ("quicksort", memory_bytes),
     };
     let sort = NodeDetail::Sort { method, space_kib: bytes.div_ceil(1024), spilled_to_disk: disk_bytes > 0 };
+    // In a distributed query, the sort may run in an earlier stage than the one that is measured.
+    let is_measured_sort = matches!(kind, NodeKind::Sort { .. }) && (bytes > 0 || stats.rows == 0);
     NodeStats {
         removed_by_filter: filtered,
         removed_by_join_filter: join_filtered,
-        detail: stats.detail.or(matches!(kind, NodeKind::Sort { .. }).then_some(sort)),
+        detail: stats.detail.or(is_measured_sort.then_some(sort)),
         ..stats
     }
 }
