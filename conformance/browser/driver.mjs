@@ -11,7 +11,10 @@ export const pidOf = member => parseInt(readFileSync(`${WORK}/data/${member}/pid
 export const children = [];
 process.on('exit', () => children.forEach(child => child.kill()));
 export function background(program, words, input = '') {
-  children.push(spawn(program, words, { stdio: ['pipe', 'ignore', 'ignore'] }));
+  children.push(spawn(program, words, { stdio: ['pipe', 'pipe', 'ignore'] }));
+  children.at(-1).stdout.resume();
+  // A client that is refused reads no input.
+  children.at(-1).stdin.on('error', () => {});
   children.at(-1).stdin.write(input);
   return children.at(-1);
 }

@@ -135,11 +135,17 @@ const CASES = {
   },
 
   async no_connections_left() {
-    const isRefused = () => execFileSync('sh', ['-c', 'psql -XU plain -c SELECT 2>&1 || true']).includes('FATAL');
-    await until(() => !session('crowd', 'SELECT 1 AS crowded;\n', '-U', 'plain') || isRefused());
+    // The console's own requests would keep a connection free by chance.
+    await page.goto('about:blank');
+    const crowd = [];
+    for (const role of ['plain', 'postgres']) {
+      do crowd.push(session('crowd', 'SELECT 1 AS crowded;\n', '-U', role));
+      while (await Promise.race([once(crowd.at(-1).stdout, 'data').then(() => true), once(crowd.at(-1), 'exit').then(() => false)]));
+    }
+    await page.goto(`http://${CONSOLE}/#sessions`);
+    await switchTo('postgres');
     await open('Sessions');
-    await redrawn();
-    await press('Terminate', row('crowded').first());
+    await press('Terminate', row('plain').first());
     await confirm('is terminated');
     assert.equal(await textOf('#trouble'), '');
     end('crowd');
