@@ -11,7 +11,7 @@ use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 use rustix::process::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 
 /// The maximum number of clients queued at one endpoint. Further clients wait in the kernel's listen backlog.
@@ -209,6 +209,17 @@ impl ClientEndpoint {
     pub(super) fn into_sockets(self) -> (Vec<OwnedFd>, VecDeque<WaitingClient>) {
         std::mem::forget(self._files);
         (self.listeners, self.waiting_clients)
+    }
+
+    /// Returns the endpoint's name if its clients speak HTTP. The name is the same on all machines.
+    pub(super) fn http_name(&self) -> Option<&str> {
+        Some(self.name.as_str()).filter(|name| [DATA_API_ADDRESS_NAME, CONSOLE_ADDRESS_NAME].contains(name))
+    }
+
+    /// Returns the port on which the HTTP endpoint with this name listens, if this machine has one.
+    pub(super) fn http_port(all: &[Self], name: &str) -> Option<u16> {
+        let listener = all.iter().find(|endpoint| endpoint.http_name() == Some(name))?.listeners.first()?;
+        Some(SocketAddr::try_from(rustix::net::getsockname(listener).ok()?).ok()?.port())
     }
 
     /// Returns the sockets to accept clients on, or none while the queue is full.

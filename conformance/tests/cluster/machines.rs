@@ -10,6 +10,7 @@ mod environment_changes;
 mod joining;
 mod loopback;
 mod metadata;
+mod monitoring;
 mod on_demand;
 mod repair;
 mod restores;

@@ -4,7 +4,7 @@
 
 use super::Router;
 use super::remote::Command;
-use crate::cluster::addresses::{RoutingTarget, WaitingClient, open_file_limit};
+use crate::cluster::addresses::{ClientEndpoint, RoutingTarget, WaitingClient, open_file_limit};
 use crate::cluster::link::{RouterLink, RouterMessage};
 use crate::cluster::router_client::{read_and_zero_file, to_memory_file};
 use crate::error::{Error, Result};
@@ -51,6 +51,8 @@ pub(super) enum RouterCall {
         is_owner: bool,
         /// The target of the address that a new client has connected to. Release 0.6.0 does not send it.
         target: Option<RoutingTarget>,
+        /// The name of the endpoint, if the client speaks HTTP. Release 0.6.0 does not send it.
+        http_endpoint: Option<String>,
     },
     Cancel {
         run: u64,
@@ -112,7 +114,12 @@ impl Router {
             RouterCall::OfferSession(run) => {
                 self.is_instance_serving(run) && self.send_to(run, &RouterMessage::OfferSession, files)
             }
-            RouterCall::Client { run, ends, router, is_owner, ref target } => {
+            RouterCall::Client { run, mut ends, router, is_owner, ref target, ref http_endpoint } => {
+                // An instance tells HTTP from SQL by the port, and each machine has its own ports.
+                if let (Some((_, server)), Some(name)) = (&mut ends, http_endpoint) {
+                    let Some(port) = ClientEndpoint::http_port(&self.endpoints, name) else { return false };
+                    server.set_port(port);
+                }
                 let message =
                     RouterMessage::Client { ends, router: Some(router), is_owner, target: target.clone() };
                 self.is_instance_serving(run) && self.send_to(run, &message, files)
@@ -261,6 +268,7 @@ impl Router {
                         router: self.id,
                         is_owner,
                         target: is_new.then(|| address.target.clone()),
+                        http_endpoint: address.http_name().map(String::from),
                     },
                     files: vec![socket],
                     session,
