@@ -4,13 +4,14 @@ use crate::WAIT_TIMEOUT;
 use redoubt_conformance::members::{cluster_status, member_pid, protection_groups, send_signal};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use redoubt_io::portable::{PortableOptions, PortableStorage};
-use redoubt_io::{Storage, block_on};
+use redoubt_io::{PageDevice, Storage, block_on};
 use redoubt_node::pages::damage::Structure;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_page::PageId;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -80,33 +81,38 @@ fn page_files(dir: &Path, node: u64) -> Vec<PathBuf> {
     entries.map(|entry| entry.expect("an entry").path()).collect()
 }
 
-/// Changes one bit in the index leaf of a stopped node that lists the table's nth page.
-fn flip_bit_in_leaf(dir: &Path, node: u64, nth: usize) {
+/// Opens the page store of a stopped node. Also returns the pages that have rows of the table.
+async fn open_store(dir: &Path, node: u64) -> Result<(PageStore<impl PageDevice>, Vec<u64>), Box<dyn Error>> {
     let path = &page_files(dir, node)[0];
     let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
     let id = u64::from_str_radix(&name[name.len() - 16..], 16).expect("an ID");
     let storage = PortableStorage::open(&dir.join(format!("node-{node}/data")), PortableOptions::default());
+    let device = storage?.open_pages(&format!("pages/{name}")).await?;
+    let store = PageStore::open(device, id, StoreOptions::default()).await?;
+    store.scan_index_for_free_space().await?;
+    let mut of_table = Vec::new();
+    for id in store.page_ids().await? {
+        let page = store.read(id).await?.ok_or("not stored")?;
+        of_table.extend(page.bytes().windows(8).any(|text| text == b"row of t").then_some(id.get()));
+    }
+    Ok((store, of_table))
+}
+
+/// Changes one bit in the index leaf of a stopped node that lists the table's nth page.
+fn flip_bit_in_leaf(dir: &Path, node: u64, nth: usize) {
+    let path = &page_files(dir, node)[0];
     let offset = block_on(async {
-        let device = storage.expect("the node's files").open_pages(&format!("pages/{name}")).await?;
-        let store = PageStore::open(device, id, StoreOptions::default()).await?;
-        store.scan_index_for_free_space().await?;
+        let (store, of_table) = open_store(dir, node).await?;
         // A removal merges the journal into the tree.
         let mut staged = StagedUpdates::default();
         store.stage_updates(&mut staged, &[PageUpdate::remove(PageId::new(1 << 17))]).await?;
         store.commit_staged(staged, &[]).await?;
         let pages = store.page_ids().await?;
-        let mut of_table = Vec::new();
-        for id in &pages {
-            let page = store.read(*id).await?.ok_or("not stored")?;
-            of_table.extend(page.bytes().windows(8).any(|text| text == b"row of t").then_some(id.get()));
-        }
         let leaf = of_table.get(nth).ok_or("too few pages")? / 64;
         let earlier_leaves =
             BTreeSet::from_iter(pages.iter().map(|id| id.get() / 64).filter(|other| *other < leaf));
         let mut leaves = store.structures().await?.into_iter().filter(|(kind, _)| *kind == Structure::Leaf);
-        Ok::<_, Box<dyn std::error::Error>>(
-            leaves.nth(earlier_leaves.len()).ok_or("too few leaves")?.1.start + 9,
-        )
+        Ok::<_, Box<dyn Error>>(leaves.nth(earlier_leaves.len()).ok_or("too few leaves")?.1.start + 9)
     });
     let offset = offset.expect("a sound store");
     let file = fs::File::options().read(true).write(true).open(path).expect("the file");
@@ -159,6 +165,40 @@ fn a_wrong_bit_in_the_last_copy_loses_one_leaf_and_the_status_tells() {
         EXCEPTION WHEN data_corrupted THEN lost := lost + 1; END; END LOOP;
         ASSERT lost BETWEEN 1 AND 64, lost; END $$";
     server.psql(count_readable_pages);
+}
+
+#[test]
+fn a_table_can_be_dropped_whichever_of_its_pages_are_lost() {
+    // An extent has 16 pages, and the first page of a table's first extent lists its extents.
+    for (lost_extents, statement) in [(1.., "DROP TABLE t"), (0.., "TRUNCATE t; DROP TABLE t")] {
+        let dir = create_cluster("drop-lost");
+        let mut lost_count = 0;
+        for node in FULL_NODES {
+            let lose_pages = async {
+                let (store, of_table) = open_store(&dir, node).await?;
+                let extents =
+                    Vec::from_iter(of_table.chunk_by(|a, b| a / 16 == b / 16).filter(|run| run.len() >= 15));
+                let mut staged = StagedUpdates::default();
+                for run in &extents[lost_extents.clone()] {
+                    staged.mark_unknown(run[0] / 16 * 16..run[0] / 16 * 16 + 16);
+                }
+                store.commit_staged(staged, &[]).await?;
+                Ok::<_, Box<dyn Error>>(store.unknown_pages().page_count())
+            };
+            lost_count = block_on(lose_pages).expect("a sound store");
+        }
+        let server = start(&dir);
+        assert!(server.try_psql(COUNT_SQL).is_err_and(|error| error.contains("damaged")));
+        server.psql(statement);
+        server.psql("CREATE TABLE t AS SELECT repeat('x', 1808) v FROM generate_series(1, 1000)");
+        assert_eq!(server.psql(COUNT_SQL), "1000");
+        // Without the list, only the first extent is known to be the table's.
+        let left_count = if lost_extents.start == 0 { lost_count - 16 } else { 0 };
+        wait_for_status(&dir, "the lost pages are freed", |status| {
+            node_counter(status, 1, "unknown_pages") == Some(left_count)
+        });
+        assert_eq!(server.stop(), Some(0));
+    }
 }
 
 #[test]

@@ -40,6 +40,8 @@ struct MemVolumeState {
     /// While set, appends do not advance the VDL.
     is_durability_paused: bool,
     is_fenced: bool,
+    /// The pages that cannot be read until they are discarded.
+    lost_pages: Vec<PageId>,
 }
 
 #[derive(Default)]
@@ -106,6 +108,11 @@ impl MemVolume {
     pub fn fence(&self) {
         self.inner.state.lock().is_fenced = true;
         self.inner.vdl_advanced.notify_all();
+    }
+
+    /// Makes reads of a page fail until it is discarded, as when all its copies are damaged.
+    pub fn lose_page(&self, id: PageId) {
+        self.inner.state.lock().lost_pages.push(id);
     }
 
     /// Returns the LSN of the last record.
@@ -203,6 +210,9 @@ impl PageVolume for MemVolume {
         if state.is_fenced {
             return Err(fenced_error());
         }
+        if state.lost_pages.contains(&id) {
+            return Err(PgError::new(code::DATA_CORRUPTED, format!("page {id} is damaged")));
+        }
         assert!(at <= state.vdl, "page {id} is read at {at}, above the durable end {}", state.vdl);
         assert!(at >= state.read_floor, "page {id} is read at {at}, below the floor {}", state.read_floor);
         let page = state.build_page(id, at);
@@ -240,6 +250,7 @@ impl PageVolume for MemVolume {
                 change.page
             );
             history.lsns.push(lsn);
+            state.lost_pages.retain(|id| !discards || *id != change.page);
             let header = RecordHeader {
                 lsn,
                 page_id: change.page,

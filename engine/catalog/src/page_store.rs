@@ -503,8 +503,10 @@ impl WriteStore for PageStore<'_> {
     }
 
     fn transfer_statistics(&self, old: RelNode, new: RelNode) -> PgResult<()> {
-        let open = |node| self.engine.space().relation(redoubt_buffer::RelKey::main(node));
-        if let Some((old, new)) = open(old)?.zip(open(new)?) {
+        // Storage that is not open has no counts, and its root page may be lost.
+        let space = self.engine.space();
+        let old = space.relation_if_open(redoubt_buffer::RelKey::main(old));
+        if let Some((old, new)) = old.zip(space.relation(redoubt_buffer::RelKey::main(new))?) {
             new.read_stats.copy_from(&old.read_stats);
         }
         Ok(())

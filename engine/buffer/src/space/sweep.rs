@@ -3,15 +3,18 @@
 //! A relation is freed incrementally, from its end. Each mini-transaction moves some extents from its map to the free
 //! list, and the last one removes the directory entry together with the root. A crash in between leaves a shorter
 //! relation, which the next sweep continues to free.
+//!
+//! Freeing needs no page of the relation other than its map. The extents that a lost page of the map lists stay allocated.
 
 use parking_lot::{MutexGuard, RwLock};
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, code};
 use redoubt_page::{Op, PageId};
 
 use crate::fields::u64_at;
 use crate::kinds;
 use crate::latch::PinnedPage;
 use crate::mtr::{LatchHandle, Mtr};
+use crate::pool::AccessHint;
 use crate::space::control::{self, patch_u64};
 use crate::space::directory::Directory;
 use crate::space::extents::{Allocator, EXTENTS_PER_FREE_LIST_PAGE};
@@ -116,10 +119,10 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     // Each step looks the relation up again under the lock. Otherwise, if two threads free it, the second could shorten
     // a root that already has a new owner.
     let mut allocator = space.allocator.lock();
-    let relation = loop {
-        let Some(relation) = space.relation(key)? else { return Ok(false) };
-        if !free_last_extents(space, &mut allocator, relation.root())? {
-            break relation;
+    let root = loop {
+        let Some(root) = space.directory.read().find(key).map(|entry| entry.root) else { return Ok(false) };
+        if !free_last_extents(space, &mut allocator, root)? {
+            break root;
         }
         // Let threads that are waiting to allocate an extent run first.
         MutexGuard::bump(&mut allocator);
@@ -130,7 +133,7 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
         (entry.directory_page, entry.slot)
     };
     let entry_pin = space.pool.pin(page)?;
-    let first_extent = relation.root().get() / EXTENT_PAGES;
+    let first_extent = root.get() / EXTENT_PAGES;
     let freeing = PlannedExtentRelease::plan(space, &allocator, vec![first_extent])?;
     let mut mtr = space.pool.begin_mtr(LOG_RECORDS_TO_FREE_EXTENTS + 1, 256)?;
     let head = freeing.apply(&mut mtr, space);
@@ -145,7 +148,7 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
 /// Moves up to [`EXTENTS_PER_MTR`] extents from the end of a relation to the free list. Returns false if only the
 /// extent with the root page was left.
 fn free_last_extents(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<bool> {
-    let root_pin = space.pool.pin(root)?;
+    let Some(root_pin) = pin_unless_lost(space, root)? else { return Ok(false) };
     let Some((holder, empty_map)) = last_extent_map_page(space, &root_pin)? else { return Ok(false) };
     let (extents, left) = {
         let page = holder.read();
@@ -187,15 +190,23 @@ fn last_extent_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(Pi
             let page = holder.read();
             extent_entry(&page, page.slot_count() - 1)? & !NEVER_WRITTEN_FLAG
         };
-        let child = space.pool.pin(Space::extent_first_page(child))?;
-        if child.read().slot_count() == 0 {
+        let child = pin_unless_lost(space, Space::extent_first_page(child))?;
+        let Some(child) = child.filter(|child| child.read().slot_count() > 0) else {
             return Ok(Some((holder, true)));
-        }
+        };
         holder = child;
         levels -= 1;
         if levels == 0 {
             return Ok(Some((holder, false)));
         }
+    }
+}
+
+/// Pins a page. Returns `None` if storage has no good copy of it.
+fn pin_unless_lost(space: &Space, id: PageId) -> PgResult<Option<PinnedPage>> {
+    match space.pool.pin(id) {
+        Err(error) if error.code() == code::DATA_CORRUPTED => Ok(None),
+        pinned => pinned.map(Some),
     }
 }
 
@@ -207,7 +218,7 @@ struct PlannedExtentRelease {
     extents_for_head_page: Vec<u64>,
     /// A new first page for the free list, and the extents to list on it. Needed only if the freed extents do not all
     /// fit on the list's current first page. The new page is taken from one of the freed extents.
-    new_free_list_head: Option<(PinnedPage, Vec<u64>)>,
+    new_free_list_head: Option<(PageId, Vec<u64>)>,
     old_free_list_head: u64,
 }
 
@@ -224,10 +235,8 @@ impl PlannedExtentRelease {
         };
         let room = head_page.as_ref().map_or(0, |pin| EXTENTS_PER_FREE_LIST_PAGE - pin.read().slot_count());
         let rest = extents.split_off(extents.len().min(usize::from(room)));
-        let new_head = match rest.split_first() {
-            Some((first, rest)) => Some((space.pool.pin(Space::extent_first_page(*first))?, rest.to_vec())),
-            None => None,
-        };
+        let new_head =
+            rest.split_first().map(|(first, rest)| (Space::extent_first_page(*first), rest.to_vec()));
         Ok(Self {
             head_page,
             extents_for_head_page: extents,
@@ -245,7 +254,10 @@ impl PlannedExtentRelease {
             }
         };
         let mut head_number = self.old_free_list_head;
-        if let Some((pin, _)) = &self.new_free_list_head {
+        let new_head = self.new_free_list_head.as_ref();
+        let new_head =
+            new_head.map(|(id, rest)| (space.pool.pin_without_fetch(mtr, *id, AccessHint::Normal), rest));
+        if let Some((pin, _)) = &new_head {
             head_number = pin.id().get();
             let page = mtr.latch(space.control.page());
             assert_eq!(
@@ -258,8 +270,8 @@ impl PlannedExtentRelease {
             let page = mtr.latch(pin);
             put(mtr, page, &self.extents_for_head_page);
         }
-        if let Some((pin, rest)) = &self.new_free_list_head {
-            let page = mtr.latch(pin);
+        if let Some((pin, rest)) = &new_head {
+            let page = mtr.discard(pin);
             let special = self.old_free_list_head.to_le_bytes();
             mtr.change(page, &Op::Initialise { kind: kinds::FREE_EXTENTS, special: &special });
             put(mtr, page, rest);

@@ -62,6 +62,31 @@ fn check_block_labels(space: &Space) {
 }
 
 #[test]
+fn a_relation_is_freed_whichever_of_its_pages_are_lost() {
+    // Each case has the first of the relation's pages that is lost, with all later ones. The first two are the root and a
+    // block, and the 49th extent has a page of the map.
+    for intact_count in [0, 1, 49 * EXTENT_PAGES] {
+        let volume = MemVolume::new();
+        let space = open(&volume);
+        let before = volume.page_ids();
+        let relation = space.create_relation(key(1), 0).unwrap();
+        let root = volume.page_ids().into_iter().find(|id| !before.contains(id)).unwrap();
+        (0..52 * EXTENT_PAGES).for_each(|_| drop(space.extend(&relation, kinds::HEAP, &[]).unwrap()));
+        let first_lost = root.get() + intact_count;
+        let lost = volume.page_ids().into_iter().filter(|id| id.get() >= first_lost);
+        lost.for_each(|id| volume.lose_page(id));
+        let space = open(&volume);
+        space.drop_relation(key(1), 7).unwrap();
+        let freed = space.free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll));
+        assert_eq!(freed.unwrap(), 1, "{intact_count}");
+        while space.discard_free_extents().unwrap() {}
+        space.create_relation(key(2), 0).unwrap();
+        append_labeled_block(&space, 2);
+        assert_eq!(open(&volume).relation_keys(), [key(2)]);
+    }
+}
+
+#[test]
 fn relations_grow_through_every_level_of_the_extent_map() {
     let volume = MemVolume::new();
     let space = open(&volume);
