@@ -161,6 +161,7 @@ fn other_sessions_can_only_measure_and_drop_a_temporary_table() {
     query(&mut owner, "INSERT INTO t VALUES (1);");
     for (statement, action) in [
         ("EXPLAIN TABLE pg_temp_1.t", "access"),
+        ("SELECT redoubt_prewarm('pg_temp_1.t')", "access"),
         ("SELECT nextval('pg_temp_1.t_id_seq')", "access"),
         ("ALTER SEQUENCE pg_temp_1.t_id_seq RESTART", "access"),
         ("ALTER TABLE pg_temp_1.t ADD more int", "alter"),

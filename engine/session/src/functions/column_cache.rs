@@ -30,6 +30,7 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
             format!("permission denied for table {}", relation.name),
         ));
     }
+    env.scope.check_may_act_on_temp(&relation, "access")?;
     let columnar = columnar_engine().ok_or_else(|| PgError::unsupported("the column cache"))?;
     let blocks = columnar.prewarm(TableToCache {
         heap: env.scope.open_heap(&relation)?,
