@@ -77,8 +77,15 @@ impl AppendChildren {
         pruning: Option<&'a Pruning>,
     ) -> PgResult<()> {
         let Some(pruning) = pruning else { return Ok(()) };
-        self.unpruned_indices =
-            x.take_initial_pruning(id).map_or_else(|| x.unpruned_children(pruning), Ok)?;
+        if let Some(kept) = x.take_initial_pruning(id) {
+            self.unpruned_indices = kept;
+        } else {
+            self.unpruned_indices = x.unpruned_children(pruning)?;
+            // A STABLE function can choose other partitions for a rescan, after a loop's body has changed a setting.
+            if !pruning.depends_on_rows() {
+                x.ctx.storage.session_interface.record_unpruned_children(x.plan, id, &self.unpruned_indices);
+            }
+        }
         let changed = self.changed_slots.get_or_insert_default();
         self.unpruned_indices.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
