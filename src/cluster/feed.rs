@@ -399,8 +399,9 @@ impl LogStreamer {
             let said = std::iter::from_fn(|| {
                 Some(LogStreamerEvent::ReaderMessage(reader, stream::read(&mut input).ok()?.0))
             });
-            let _ended =
-                said.chain([LogStreamerEvent::StreamClosed(reader)]).try_for_each(|event| events.send(event));
+            let _ended = said
+                .chain([LogStreamerEvent::StreamClosed(reader)])
+                .try_for_each(|event| events.send(event).ok());
             Ok(())
         });
     }
