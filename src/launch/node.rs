@@ -9,11 +9,12 @@ use crate::datadir::members::{Cluster, MemberLock};
 use crate::datadir::shared_config::{ConfigSyncLevel, SharedConfig};
 use crate::datadir::{directory, permissions, settings};
 use crate::error::{Context, Result};
-use crate::instance::metrics;
 use crate::instance::node::{RunningNode, start};
 use crate::instance::reports::NodeStatus;
+use crate::instance::{metrics, web};
 use crate::{program, signals};
 use redoubt_quic::MemberName;
+use redoubt_session::settings::Settings;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -79,7 +80,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         LastStart::record_storage_node_options(&options.directory, options.listen, &options.settings);
     }
     // A port that is taken must not cost the volume a copy.
-    if let Some(address) = metrics_address
+    if let Some(address) = metrics_address.filter(|address| is_web_port(&settings, address.port())) {
+        tracing::warn!(%address, "this storage node serves no metrics: the port is kept for a console or the Data API");
+    } else if let Some(address) = metrics_address
         && let Err(error) = metrics::node::serve(address, home.join("data"), shards.handles().to_vec())
     {
         tracing::warn!(%error, "this storage node serves no metrics");
@@ -92,4 +95,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     signals::block_until_stop_signal(options.is_supervised);
     upgrade::nodes::with_heartbeat(metadata, id, || shards.stop()).context(format!("node {id}"))?;
     if is_upgraded.load(Ordering::SeqCst) { program::re_exec() } else { Ok(()) }
+}
+
+/// Returns whether a console or the Data API may need the port. An instance cannot start if a node has taken it.
+fn is_web_port(settings: &Settings, port: u16) -> bool {
+    let first_console = web::console_address(settings).ok().flatten();
+    let console_offset = first_console.and_then(|first| port.checked_sub(first.port()));
+    let writer_console = web::writer_console_address(settings).ok().flatten();
+    console_offset.is_some_and(|offset| offset < MAX_INSTANCES)
+        || writer_console.is_some_and(|address| address.port() == port)
+        || web::data_api_port(settings) == Some(port)
 }

@@ -56,3 +56,14 @@ fn the_nodes_of_one_machine_serve_metrics_above_the_ports_of_the_instances() {
     assert!(read_metrics(port, ["redoubt_vdl"]).is_ok());
     server.stop();
 }
+
+#[test]
+fn a_node_leaves_the_port_of_a_later_readers_console_free() {
+    let port = unused_metrics_port();
+    let metrics = format!("-credoubt.metrics_address=127.0.0.1:{port}");
+    let console = format!("-credoubt.console_address=127.0.0.1:{}", port + 15);
+    let arguments = ["--processes", "--copies=1", "-credoubt.shards=1", &metrics, &console];
+    let server = Server::start_with(&scratch_dir("metrics").join("data"), unused_port(), &arguments);
+    assert!(std::net::TcpListener::bind(("127.0.0.1", port + 16)).is_ok());
+    server.stop();
+}
