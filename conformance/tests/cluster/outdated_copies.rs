@@ -7,7 +7,9 @@ use crate::releases::{last_release_binary, storage_format};
 use crate::wait;
 use redoubt_client::MetadataStore;
 use redoubt_conformance::members::{self, MemberProcess};
-use redoubt_conformance::{Server, read_metrics, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::{
+    Server, read_metrics, redoubt_binary, scratch_dir, unused_metrics_port, unused_port,
+};
 use redoubt_crypto::{Cipher, MasterKeys};
 use redoubt_embedded::SharedFileMetadata;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
@@ -57,7 +59,7 @@ impl DataDir {
     fn new(is_embedded: bool) -> Self {
         let dir = scratch_dir("copies").join("data");
         fs::write(dir.with_extension("key"), MASTER_KEY).expect("written");
-        Self { dir, is_embedded, metrics_port: unused_port() }
+        Self { dir, is_embedded, metrics_port: unused_metrics_port() }
     }
 
     /// Creates a data directory whose tables have two rows each. The rows exist only in the page stores, and no longer
