@@ -20,9 +20,10 @@ use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 
-/// The HTTP response that the router sends on the writer's console address while there is no writer.
+/// The HTTP response that the router sends on the writer's console address while there is no writer, or while the
+/// writer's machine has no such address.
 pub const UNAVAILABLE_RESPONSE: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-type: text/plain\r\n\
-                               content-length: 19\r\n\r\nThere is no writer.";
+                               content-length: 30\r\n\r\nNo writer serves this address.";
 
 const MAX_REQUEST_BYTES: usize = 8 << 10;
 /// The maximum number of concurrent requests. Each uses a thread and a connection slot.
