@@ -364,7 +364,8 @@ impl<S: Storage> Shard<S> {
     /// those batches' records. The newer values may allow log space to be freed.
     fn persist_received_vdl_and_read_floor(&self) {
         for (slot, node) in self.nodes.iter().enumerate() {
-            for core in node.segments.borrow_mut().values_mut() {
+            // A retired segment may already have dropped its records above the VDL that it has persisted.
+            for core in node.segments.borrow_mut().values_mut().filter(|core| !core.is_removed_from_group()) {
                 core.persist_vdl_and_read_floor();
                 self.process_outputs(slot, core);
             }

@@ -62,7 +62,9 @@ impl<S: Storage> Shard<S> {
             let scl = status.scl;
             reply.source = Some(RepairSource { scl, has_all_pages });
             reply.complete_lsn = core.max_coalescible_lsn().max(request.min_lsn);
-            if has_pages && scl >= request.min_lsn {
+            // A retired segment drops its records above its last VDL, although its SCL still counts them.
+            let held_lsn = if core.is_removed_from_group() { core.max_coalescible_lsn() } else { scl };
+            if has_pages && held_lsn >= request.min_lsn {
                 pages = request.pages.start.max(own.start)..request.pages.end.min(own.end);
             }
         }
