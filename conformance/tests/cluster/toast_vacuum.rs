@@ -62,6 +62,20 @@ fn autovacuum_follows_the_counters_and_parameters_of_toast_tables_and_catalogs()
     wait("catalogs are vacuumed", || client.run(catalogs) == "3");
 }
 
+/// Sessions write to a catalog without locking it, so truncation could remove a page that has just received a row.
+#[test]
+fn vacuum_keeps_the_empty_pages_of_a_catalog_for_reuse() {
+    let (_server, mut client) = start(&scratch_dir("toast").join("data"), "-cautovacuum=off");
+    let churn = "SELECT lo_unlink(lo_from_bytea(0, 'x')) FROM generate_series(1, 500)";
+    let size = "SELECT pg_relation_size('pg_largeobject')";
+    client.run(churn);
+    let before = client.run(size);
+    for statement in ["VACUUM (TRUNCATE) pg_largeobject", churn, "VACUUM FULL pg_largeobject"] {
+        client.run(statement);
+        assert_eq!(client.run(size), before, "{statement}");
+    }
+}
+
 #[test]
 fn toast_storage_keeps_its_counters_and_maps() {
     let dir = scratch_dir("toast").join("data");

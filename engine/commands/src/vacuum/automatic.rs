@@ -37,8 +37,7 @@ pub fn autovacuum_table(
         is_autovacuum: true,
         parallel_workers: Some(0),
         disable_page_skipping: false,
-        // Catalogs are read and written without locks, so truncation could not keep other sessions out.
-        truncate: relation.is_built_in().then_some(false),
+        truncate: None,
         full: false,
     };
     let mut summaries = Vec::new();

@@ -36,7 +36,7 @@ pub(super) fn vacuum_toast(
         // TOAST chunks are rows that no index entry points to.
         stats = redoubt_buffer::run_blocking(|| overflow.vacuum(&tx.session_info.backend, &[], how))?;
         let truncate = options.truncate.or_else(|| redoubt_functions::parse_bool(option("vacuum_truncate")?));
-        if truncate.unwrap_or_else(|| tx.settings.bool(Parameter::VacuumTruncate)) && !table.is_built_in() {
+        if truncate.unwrap_or_else(|| tx.settings.bool(Parameter::VacuumTruncate)) {
             truncated_pages = truncate_tail(tx, table, &stats, overflow)?;
         }
     }

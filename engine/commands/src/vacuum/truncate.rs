@@ -29,6 +29,10 @@ pub(super) fn truncate_tail(
     stats: &VacuumStats,
     heap: &Heap,
 ) -> PgResult<u32> {
+    // DDL and the large-object functions use the catalogs without locking them, so no lock keeps other sessions out.
+    if relation.is_built_in() {
+        return Ok(0);
+    }
     let empty = stats.empty_tail_pages;
     if empty < TRUNCATE_MINIMUM_PAGES && empty < stats.total_pages / TRUNCATE_FRACTION_DIVISOR {
         return Ok(0);
