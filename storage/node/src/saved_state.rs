@@ -49,11 +49,7 @@ impl<S: Storage> SavedState<S> {
         let newest = if has_slots { slots.read(storage).await? } else { None };
         let mut nodes = Vec::new();
         for index in 0..config.nodes.len() {
-            let mut node = recover_node(log, scanned, newest.as_ref(), index).await?;
-            if node.is_found {
-                add_checkpointed_segments(&mut node.state, &checkpoint, index)?;
-            }
-            nodes.push(node);
+            nodes.push(recover_node(log, scanned, newest.as_ref(), &checkpoint, index).await?);
         }
         let logged_sequence = nodes.iter().map(|node| node.state.slot_sequence).max().unwrap_or(0);
         let is_slot_lost = has_slots && newest.as_ref().is_none_or(|slot| slot.sequence < logged_sequence);
@@ -71,6 +67,7 @@ async fn recover_node<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<ScannedChunk>,
     slot: Option<&Slot>,
+    checkpoint: &Checkpoint,
     index: usize,
 ) -> Result<RecoveredNode, ShardError> {
     let node = log.nodes()[index];
@@ -103,6 +100,7 @@ async fn recover_node<S: Storage>(
     let Some((mut state, since)) = found.or_else(in_slot) else {
         return Ok(RecoveredNode { state: NodeState::default(), has_corruption: true, is_found: false });
     };
+    add_checkpointed_segments(&mut state, checkpoint, index)?;
     let recent = &scanned[scanned.partition_point(|chunk| chunk.generation < since)..];
     has_corruption |= lacks_flushed_blocks(log, recent, since, log_end, index);
     for chunk in recent {
@@ -116,6 +114,7 @@ async fn recover_node<S: Storage>(
             has_corruption |= applied.is_err_and(|error| error != MISSING_HISTORY_ERROR || !may_be_torn);
         }
     }
+    remove_replaced_segments(&mut state);
     Ok(RecoveredNode { state, has_corruption, is_found: true })
 }
 
@@ -151,9 +150,12 @@ fn add_checkpointed_segments(
     for (segment, kept) in checkpoint.nodes.get(index).iter().flat_map(|node| &node.segments) {
         state.segments.entry(*segment).or_insert_with(|| kept.clone());
     }
-    // A segment that a newer one of the same protection group has replaced may still be listed.
+    Ok(())
+}
+
+/// Removes the segments that a newer one of the same protection group has replaced.
+fn remove_replaced_segments(state: &mut NodeState) {
     let newest: BTreeMap<_, _> =
         state.segments.iter().map(|(segment, kept)| (kept.control.address.pg, *segment)).collect();
     state.segments.retain(|segment, kept| newest[&kept.control.address.pg] == *segment);
-    Ok(())
 }
