@@ -21,7 +21,7 @@ pub(crate) struct SavedState<S: Storage> {
     pub(crate) nodes: Vec<RecoveredNode>,
     pub(crate) checkpoint: Checkpoint,
     pub(crate) slots: Slots<S::Log>,
-    /// Whether the last slot write may be lost, so that the nodes' states may be outdated.
+    /// Whether a slot write may be lost, so that the nodes' states may be outdated.
     pub(crate) is_slot_lost: bool,
 }
 
@@ -52,7 +52,9 @@ impl<S: Storage> SavedState<S> {
             nodes.push(recover_node(log, scanned, newest.as_ref(), &checkpoint, index).await?);
         }
         let logged_sequence = nodes.iter().map(|node| node.state.slot_sequence).max().unwrap_or(0);
-        let is_slot_lost = has_slots && newest.as_ref().is_none_or(|slot| slot.sequence < logged_sequence);
+        let is_outdated = |slot: &Slot| slot.sequence < logged_sequence || slot.has_unrepaired_loss;
+        let is_slot_lost = has_slots && newest.as_ref().is_none_or(is_outdated);
+        slots.has_unrepaired_loss.set(is_slot_lost);
         nodes.iter_mut().for_each(|node| node.has_corruption |= is_slot_lost);
         slots.continue_after(logged_sequence);
         if let Some(slot) = newest {

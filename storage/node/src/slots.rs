@@ -28,6 +28,9 @@ const COPIES_PER_SLOT: u64 = 3;
 const CHUNK_DIVISOR: usize = 32;
 /// The offset of the header's fields that are authenticated with the payload. The checksum and the length precede it.
 const CONTEXT_AT: usize = 8;
+const FLAGS_AT: usize = 12;
+const LOG_WRITABLE_FLAG: u32 = 1;
+const UNREPAIRED_LOSS_FLAG: u32 = 2;
 const BLOCK_COUNTS_AT: usize = 40;
 const HEADER_BYTES: usize = BLOCK_COUNTS_AT + 4 * MAX_NODES_PER_LOG;
 
@@ -37,6 +40,8 @@ pub(crate) struct Slot {
     pub(crate) sequence: u64,
     /// Where the log ended at that time.
     pub(crate) log_end: LogEnd,
+    /// Whether an earlier slot was lost, and the segments had not been repaired yet.
+    pub(crate) has_unrepaired_loss: bool,
     /// The state of each node, as its difference from the checkpoint.
     pub(crate) nodes: Vec<NodeState>,
 }
@@ -58,6 +63,8 @@ pub(crate) struct Slots<D> {
     device: OnceCell<D>,
     /// The number of the last write that is known to be durable.
     sequence: Cell<u64>,
+    /// Whether a slot was lost, and the segments have not been repaired yet. Every write records this.
+    pub(crate) has_unrepaired_loss: Cell<bool>,
 }
 
 impl<D: LogDevice> Slots<D> {
@@ -69,6 +76,7 @@ impl<D: LogDevice> Slots<D> {
             copy_bytes: (config.chunk_bytes / CHUNK_DIVISOR).next_multiple_of(IO_ALIGNMENT),
             device: OnceCell::new(),
             sequence: Cell::new(0),
+            has_unrepaired_loss: Cell::new(false),
         }
     }
 
@@ -144,7 +152,9 @@ impl<D: LogDevice> Slots<D> {
     fn encode(&self, sequence: u64, log_end: LogEnd, states: &[Vec<Vec<u8>>]) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; CONTEXT_AT];
         bytes.extend(MAGIC.to_le_bytes());
-        bytes.extend(u32::from(log_end.is_writable).to_le_bytes());
+        let writable_flag = if log_end.is_writable { LOG_WRITABLE_FLAG } else { 0 };
+        let loss_flag = if self.has_unrepaired_loss.get() { UNREPAIRED_LOSS_FLAG } else { 0 };
+        bytes.extend((writable_flag | loss_flag).to_le_bytes());
         for number in [self.log_id.get(), sequence, log_end.generation.get()] {
             bytes.extend(number.to_le_bytes());
         }
@@ -180,12 +190,14 @@ impl<D: LogDevice> Slots<D> {
             return None;
         }
         let (header, payload) = bytes.split_at_mut(HEADER_BYTES);
+        let flags = u32_at(header, FLAGS_AT);
+        let has_unrepaired_loss = flags & UNREPAIRED_LOSS_FLAG != 0;
         let log_end = LogEnd {
             generation: LogGeneration::new(u64_at(header, 32)),
-            is_writable: u32_at(header, 12) != 0,
+            is_writable: flags & LOG_WRITABLE_FLAG != 0,
             blocks_per_node: std::array::from_fn(|node| u32_at(header, BLOCK_COUNTS_AT + 4 * node)),
         };
         let nodes = unpack_states(&header[CONTEXT_AT..], payload, self.cipher)?;
-        Some(Slot { sequence: u64_at(header, 24), log_end, nodes })
+        Some(Slot { sequence: u64_at(header, 24), log_end, has_unrepaired_loss, nodes })
     }
 }

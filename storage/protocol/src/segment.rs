@@ -412,6 +412,11 @@ impl SegmentCore {
         }
     }
 
+    /// Whether the segment has accepted an `Append` since it was restored.
+    pub fn has_heard_from_writer(&self) -> bool {
+        self.writer_connection.is_some()
+    }
+
     /// Sets whether all durable records and page images can be read back. If not, the segment does not count in a
     /// recovery's quorum until it is repaired.
     pub fn set_undamaged(&mut self, clean: bool) {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SharedBytes};
+use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SegmentCore, SharedBytes};
 
 use super::Shard;
 use super::lost_stores::LostStoreState;
@@ -180,7 +180,20 @@ impl<S: Storage> Shard<S> {
         self.remove_replaced_stores().await?;
         self.release_retired_segments().await?;
         self.mark_repaired_segments_clean();
+        self.record_repair_of_lost_slot().await;
         Ok(())
+    }
+
+    /// Once all segments have been repaired after the loss of a slot, writes a slot that says so.
+    async fn record_repair_of_lost_slot(&self) {
+        let is_repaired =
+            |core: &SegmentCore| core.is_removed_from_group() || core.status(RequestId::new(0)).is_undamaged;
+        if self.slots.has_unrepaired_loss.get()
+            && self.nodes.iter().all(|node| node.segments.borrow().values().all(is_repaired))
+        {
+            self.slots.has_unrepaired_loss.set(false);
+            self.log_page_store_commit_numbers().await;
+        }
     }
 
     /// Repairs a storage node's damaged copy of a log block, by getting the block's records from another node and
@@ -331,7 +344,10 @@ impl<S: Storage> Shard<S> {
                 let is_told = positions.volume_epoch == core.control_state().volume_epoch;
                 let is_complete = is_told && core.scl() >= positions.pg_tail;
                 let is_alone = self.nodes.len() == 1 && core.control_state().membership.members().len() > 1;
-                if is_current && !behind && !core.has_gap() && (is_complete || !is_alone) {
+                // An outdated state is consistent in itself. Only a writer can confirm its epochs.
+                let may_be_outdated = self.slots.has_unrepaired_loss.get() && !core.has_heard_from_writer();
+                if is_current && !may_be_outdated && !behind && !core.has_gap() && (is_complete || !is_alone)
+                {
                     core.set_undamaged(true);
                     self.update_counters(|counters| counters.damage_repaired += 1);
                 }

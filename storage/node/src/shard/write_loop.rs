@@ -117,7 +117,10 @@ impl<S: Storage> Shard<S> {
             if self.coalesce_state.take_blocked_flag() | self.writes.is_waiting_for_space() | is_idle {
                 self.background_loop_wakeup.set();
             }
-            if self.is_reclaim_due() || self.has_bulk_loaded_pages_to_store() {
+            if self.is_reclaim_due()
+                || self.has_bulk_loaded_pages_to_store()
+                || self.slots.has_unrepaired_loss.get()
+            {
                 self.background_loop_wakeup.set();
             }
             self.pause_for_coalescing((self.log.appended_bytes() - appended_before) as usize).await;

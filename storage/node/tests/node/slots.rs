@@ -1,12 +1,21 @@
 //! Tests that promises and store commits need no space in the log, and that the slots protect them.
 
+use std::rc::Rc;
+
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_io::Storage;
-use redoubt_node::{SLOTS_FILE_NAME, SalvagedShard, SalvagedVolume, ShardError};
-use redoubt_protocol::USE_DISK_RESERVE_REQUEST_ID;
+use redoubt_node::{
+    OutboundTransport, SLOTS_FILE_NAME, SalvagedShard, SalvagedVolume, Shard, ShardError, ShardHandle,
+    ShardOptions,
+};
+use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
+use redoubt_protocol::{
+    Address, Append, Epochs, Message, RequestId, SenderId, StatusRequest, USE_DISK_RESERVE_REQUEST_ID,
+};
 
 use crate::log_recycling::LONG_ITEM_BYTES;
-use crate::nodes::{ShardHarness, all_nodes};
-use crate::poll::expect_ready;
+use crate::nodes::{CollectingOutbound, ShardHarness, all_nodes};
+use crate::poll::{expect_ready, poll_once};
 
 const BLOCK_BYTES: usize = 4096;
 
@@ -165,6 +174,68 @@ fn a_lost_slot_is_noticed_and_the_pages_can_be_salvaged() {
     let volume = expect_ready(SalvagedVolume::from_shards(&[shard])).expect("a volume");
     assert_eq!(volume.target_lsn, nodes.last_lsn);
     assert!(nodes.storage.durable_contents(SLOTS_FILE_NAME).is_none());
+}
+
+/// The transport of a shard whose peers are elsewhere, and cannot be reached.
+struct RemoteOutbound(CollectingOutbound);
+
+impl OutboundTransport for RemoteOutbound {
+    fn deliver(&self, to: SenderId, messages: &mut Vec<Message>) {
+        self.0.deliver(to, messages);
+    }
+
+    fn has_remote_peers(&self) -> bool {
+        true
+    }
+}
+
+/// Restarts a shard that has peers elsewhere, sends it `message`, and returns whether the segment is then undamaged.
+fn is_undamaged_after_restart(storage: &CrashSimStorage, to: Address, message: Option<Message>) -> bool {
+    storage.kill(0);
+    let handle = ShardHandle::new();
+    let sent = CollectingOutbound::default();
+    let options = ShardOptions { log_bytes: 6 << 20, chunk_bytes: 1 << 20, ..ShardOptions::default() };
+    let opening = Shard::open(
+        Rc::new(storage.clone()),
+        options,
+        handle.clone(),
+        Box::new(RemoteOutbound(sent.clone())),
+    );
+    let mut running = Box::pin(async move { opening.await?.run().await });
+    let request = Message::StatusRequest(StatusRequest { to, request: RequestId::new(0) });
+    for message in [None, message, Some(request)] {
+        if let Some(message) = message {
+            handle.send(SenderId::new(1), message);
+        }
+        for _ in 0..300 {
+            assert!(poll_once(running.as_mut()).is_pending());
+        }
+    }
+    let responses = sent.0.take();
+    let status = responses.iter().rev().find_map(|response| match response {
+        Message::Status(status) => Some(status.is_undamaged),
+        _ => None,
+    });
+    status.expect("a status")
+}
+
+#[test]
+fn a_node_with_a_lost_slot_is_damaged_until_it_hears_from_a_writer() {
+    let mut nodes = ShardHarness::with_local_nodes(6, 1);
+    // The next chunk begins with the current state, so nothing but the lost slot has the promise.
+    nodes.restart(0);
+    nodes.append_record(1, 100, &[0], true);
+    let to = nodes.status(0).from;
+    nodes.seal(3, &[0]);
+    expect_ready(nodes.storage.remove(SLOTS_FILE_NAME)).expect("removed");
+    for _ in 0..2 {
+        assert!(!is_undamaged_after_restart(&nodes.storage, to, None));
+    }
+    let epochs = Epochs { volume: VolumeEpoch::new(2), membership: MembershipEpoch::new(1) };
+    let vdl = nodes.last_lsn;
+    let append = Append { to, epochs, vdl, pg_tail: vdl, read_floor: Lsn::ZERO, batch: None };
+    assert!(is_undamaged_after_restart(&nodes.storage, to, Some(Message::Append(append))));
+    assert!(is_undamaged_after_restart(&nodes.storage, to, None));
 }
 
 #[test]
