@@ -17,7 +17,7 @@ const SAMPLES_PER_THIRD: usize = 8;
 /// Transactions per second, unless `SOAK_RATE` is set. A fixed rate leaves both servers the same garbage.
 const DEFAULT_RATE: &str = "100";
 /// The length of the run unless `SOAK_MINUTES` is set. Page files and caches are still filling at its end, so it
-/// measures only the relations.
+/// leaves them out.
 const SHORT_RUN_MINUTES: usize = 3;
 const LOG_BYTES: u64 = 256 << 20;
 /// Growth by one extent does not count, since that is more than a tenth of a small relation.
@@ -99,11 +99,11 @@ fn every_kind_of_storage_levels_off() {
                 server.log_tail()
             );
         }
-        own.push(if minutes > SHORT_RUN_MINUTES {
-            measure_cluster(&server)
-        } else {
-            measure_relations(server.port)
-        });
+        let mut sizes = measure_cluster(&server);
+        if minutes <= SHORT_RUN_MINUTES {
+            sizes.retain(|name, _| !name.starts_with("directory ") || name.ends_with("meta"));
+        }
+        own.push(sizes);
         reference.push(measure_relations(postgres.port));
     }
     for report in &mut reports {
