@@ -96,10 +96,16 @@ impl DataDir {
         self.start_binary(&redoubt_binary())
     }
 
-    /// Starts the server and waits until the old log chunks are recycled. Each start begins a new chunk, and a node
-    /// keeps only the last two.
-    fn start_and_wait_for_log_recycling(&self) -> Server {
+    /// The first write after a start begins a new log chunk.
+    fn start_in_a_new_chunk(&self) -> Server {
         let server = self.start();
+        server.psql("SELECT pg_logical_emit_message(true, 'chunk', '')");
+        server
+    }
+
+    /// Starts the server and waits until the old log chunks are recycled. A node keeps only the last two.
+    fn start_and_wait_for_log_recycling(&self) -> Server {
+        let server = self.start_in_a_new_chunk();
         wait("old chunks are recycled", || match self.is_embedded {
             true => (1.0..=2.0).contains(&self.read_metric("redoubt_log_chunks")),
             false => {
@@ -111,7 +117,7 @@ impl DataDir {
 
     fn restart_and_coalesce(&self, server: Server) -> Server {
         assert_eq!(server.stop(), Some(0));
-        assert_eq!(self.start().stop(), Some(0));
+        assert_eq!(self.start_in_a_new_chunk().stop(), Some(0));
         self.start_and_wait_for_log_recycling()
     }
 

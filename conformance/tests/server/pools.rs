@@ -262,12 +262,12 @@ fn a_notification_is_stored_once_for_all_listeners() {
     bystander.query("LISTEN other");
     bystander.query("BEGIN");
     let (before_mb, usage) =
-        (peak_memory_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.03 AND 0.04");
+        (peak_memory_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.15 AND 0.16");
     server.psql(&format!(
         "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, repeat(' ', 3996) || g))
          FROM generate_series(1, {NOTIFICATION_COUNT}) g"
     ));
-    // This uses 8 MB of the queue's 256 MB, regardless of the memory limit.
+    // This uses 8 MB of the queue's 50 MB, which is a quarter of the memory limit.
     assert_eq!(server.psql(usage), "t");
     for (number, listener) in listeners.iter_mut().enumerate() {
         let mut received = match number % 2 {
