@@ -113,6 +113,12 @@ fn reads_combine_image_delta_and_records() {
             volume.set_read_floor(last);
         }
     }
+    // A node builds a page itself if a chunk is coalesced during the read.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while cluster.counters().chunks_in_use > 2 {
+        assert!(Instant::now() < deadline, "coalescing does not end: {:?}", cluster.counters());
+        std::thread::park_timeout(Duration::from_millis(10));
+    }
     let (before, at) = (cluster.counters(), volume.vdl());
     for (page, read) in pages.iter().zip(volume.read_pages(&pages, at)) {
         assert!(read.expect("readable") == model.page_at(*page, at), "page {page}");
