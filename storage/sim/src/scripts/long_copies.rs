@@ -137,8 +137,10 @@ impl World {
         self.host_states[host].host.counters().peer_images_received
     }
 
+    /// Leaves out the hosts that are down, whose counters are those of the moment when they were killed.
     fn total_chunks_set_aside(&self) -> u64 {
-        self.host_states.iter().map(|place| place.host.counters().chunks_set_aside).sum()
+        let running = self.host_states.iter().filter(|place| place.host.is_up());
+        running.map(|place| place.host.counters().chunks_set_aside).sum()
     }
 
     fn expect_commits_for(&mut self, duration_us: u64) {
@@ -149,7 +151,12 @@ impl World {
     fn expect_commits_until(&mut self, failure: &str, is_done: impl Fn(&World) -> bool) {
         let deadline_us = self.now_us + 40 * LOG_DURATION_US;
         while !is_done(self) {
-            assert!(self.now_us < deadline_us, "{failure}");
+            let set_aside = self.host_states.iter().map(|place| place.host.counters().chunks_set_aside);
+            assert!(
+                self.now_us < deadline_us,
+                "{failure}; chunks set aside: {:?}",
+                Vec::from_iter(set_aside)
+            );
             self.expect_commit(COMMIT_DEADLINE_US);
         }
     }
