@@ -79,6 +79,8 @@ pub enum Script {
     Substitution,
     /// A full segment is replaced while it is away and the others have lost pages. It then returns.
     LastCopyLeaves,
+    /// A damaged host never starts again, and no spare replaces it.
+    HostLostForGood,
 }
 
 impl Script {
@@ -107,6 +109,7 @@ impl Script {
         Script::WrongBitInSubstitute,
         Script::Substitution,
         Script::LastCopyLeaves,
+        Script::HostLostForGood,
     ];
 
     /// The scripts that damage page stores.
@@ -148,6 +151,7 @@ impl Script {
             Script::WrongBitOnEveryNode => "wrong-bit-on-every-node",
             Script::WrongBitInLastCopy => "wrong-bit-in-last-copy",
             Script::PageFilesLost => "page-files-lost",
+            Script::HostLostForGood => "host-lost-for-good",
             Script::LongAbsence => "long-absence",
             Script::SlowRefill => "slow-refill",
             Script::WrongBitInSubstitute => "wrong-bit-in-substitute",
@@ -202,6 +206,7 @@ impl World {
             Script::WrongBitInSubstitute => self.run_damaged_substitute_script(),
             Script::Substitution => self.run_substitution_script(),
             Script::LastCopyLeaves => self.replace_last_copy(),
+            Script::HostLostForGood => self.lose_host_for_good(),
         }
     }
 

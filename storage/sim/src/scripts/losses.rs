@@ -81,6 +81,18 @@ impl World {
             && !(0..self.config.group_count).any(is_changing)
     }
 
+    pub(super) fn lose_host_for_good(&mut self) {
+        let host = self.fault_rng.next_below(INITIAL_HOSTS);
+        self.kill_host(host);
+        self.host_states[host].is_damaged = true;
+        self.host_states[host].is_dead = true;
+        for address in self.segments_on_host(host) {
+            self.ground_truth.mark_damaged(address.segment);
+        }
+        self.run_for_duration(50_000);
+        self.expect_commit(EVENT_TIMEOUT_US);
+    }
+
     pub(super) fn lose_zone_plus_one_node(&mut self) {
         let (lost, mut left) = self.pick_one_zone_and_extra_host();
         left.rotate_left(self.fault_rng.next_below(3));

@@ -245,15 +245,6 @@ fn a_segment_on_a_new_disk_is_not_lost_even_if_its_id_is_older() {
     assert_eq!(run(15_000_394, &options, Trace::Off).failure, None);
 }
 
-/// In this seed corruption leaves a host unusable, and no spare host replaces it.
-#[test]
-fn the_final_check_does_not_wait_for_a_lost_host() {
-    let options = Options { has_cold_pages: true, has_page_discards: true, ..Options::default() };
-    let outcome = run(17_003_628, &options, Trace::Off);
-    assert_eq!(outcome.failure, None);
-    assert_eq!(outcome.coverage.event_count("host lost for good by rot"), 1);
-}
-
 #[test]
 fn a_shared_log_with_page_discards_survives_all_disk_faults() {
     let mut total = EventCoverage::default();

@@ -143,6 +143,11 @@ fn a_script_replays_deterministically() {
 }
 
 #[test]
+fn the_final_check_does_not_wait_for_a_lost_host() {
+    assert_eq!(first_failure(Script::HostLostForGood, 0..6), None);
+}
+
+#[test]
 fn one_tail_substitutes_for_each_absent_full_segment() {
     assert_eq!(first_failure(Script::Substitution, 0..6), None);
 }
