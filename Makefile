@@ -15,9 +15,10 @@ ifeq ($(origin VERSION),command line)
 export SUITE_VERSION := $(VERSION)
 endif
 
-# Cargo's profile. Unless it is given, tests use `dev`, which is quicker to build, and everything else `release`.
+# The build: `dev` is the quick one of tools/quick-cargo. Unless it is given, tests use `dev`, and everything else `release`.
 PROFILE :=
-BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,release)/redoubt
+IS_QUICK := $(filter dev,$(PROFILE))
+BIN := $(CARGO_TARGET_DIR)/$(if $(IS_QUICK),quick/)release/redoubt
 
 .PHONY: help run try lint test test-all check build bench groups tenants opening docs optimize package test-install test-console test-kubernetes advisories
 
@@ -26,7 +27,7 @@ help:
 	@echo "make build        only build $(BIN)  (PROFILE=dev builds sooner)"
 	@echo "make test         run all but the long tests"
 	@echo "make test-all     run the long tests  (AREA=sql,server,storage,simulator,cluster,backup,faults)"
-	@echo "make lint         run rustfmt, clippy and the checks of dependencies"
+	@echo "make lint         run rustfmt, clippy, rustdoc and the checks of dependencies"
 	@echo "make conformance  run PostgreSQL's own suites, and print a score  (VERSION=18, FILE=int4)"
 	@echo "make sim          run the storage tier under simulated faults  (SEED=n, SEEDS=a..b)"
 	@echo "make bench        measure Redoubt beside PostgreSQL  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
@@ -76,9 +77,9 @@ opening: crash-start
 faults failover: export TEST_HOOKS := 1
 
 build:
-	@[ -e $(BIN) ] || [ "$(PROFILE)" = dev ] || tools/estimate-build
+	@[ -e $(BIN) ] || [ -n "$(IS_QUICK)" ] || tools/estimate-build
 	@started=$$(date +%s); \
-	tools/reuse-build cargo build --profile $(or $(PROFILE),release) --package redoubt $(if $(TEST_HOOKS),--features test-hooks); \
+	tools/reuse-build $(if $(IS_QUICK),tools/quick-cargo build,cargo build --release) --package redoubt $(if $(TEST_HOOKS),--features test-hooks); \
 	echo "built $(BIN) in $$(( $$(date +%s) - started )) s"
 
 run:
@@ -114,7 +115,7 @@ test-install:
 	rm -rf $(CARGO_TARGET_DIR)/release/.fingerprint/redoubt-*
 	root=$$(mktemp -d); trap 'rm -rf "$$root"' EXIT; \
 	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $(CARGO_TARGET_DIR) redoubt; \
-	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
+	REDOUBT_BIN=$$root/bin/redoubt tools/quick-cargo test --workspace --test server package::
 
 LAST_RELEASE := 8fe98e04
 .PHONY: test-upgrade
@@ -122,23 +123,24 @@ test-upgrade: build
 	@tools/install-client
 	@tools/install-test-tools
 	old=$$(tools/build-release $(LAST_RELEASE)); \
-	    REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --test-threads=1 releases:: last_release
+	    REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old tools/quick-cargo test --workspace --test cluster -- --test-threads=1 releases:: last_release
 
 advisories:
 	@tools/check-dependencies --fetch
 
-check lint test test-all test-install: export RUSTC_WRAPPER := $(CURDIR)/tools/rustc-for-tests
+test test-all: export RUSTC_WRAPPER := $(CURDIR)/tools/rustc-for-tests
 
+EVERYTHING := --workspace --features redoubt/test-hooks
 check:
 	@tools/install-test-tools
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets -- -D warnings
-	cargo test --workspace --lib --bins
-	cargo test --workspace --test tidy
+	tools/quick-cargo clippy $(EVERYTHING) --all-targets -- -D warnings
+	tools/quick-cargo test $(EVERYTHING) --lib --bins
+	tools/quick-cargo test $(EVERYTHING) --test tidy
 
 lint:
 	@tools/install-client
-	@PROFILE=$(PROFILE) tools/reuse-build tools/run-lint
+	@tools/reuse-build tools/run-lint
 
 test:
 	@tools/install-client
@@ -201,7 +203,7 @@ test-kubernetes: $(if $(REDOUBT_BIN),,build)
 	$(if $(OPERATOR_BIN),,tools/operator-cargo build --locked)
 	@old=$(or $(REDOUBT_LAST_RELEASE),$$(tools/build-release $(LAST_RELEASE))); \
 	REDOUBT_LAST_RELEASE=$$old REDOUBT_BIN=$(or $(REDOUBT_BIN),$(BIN)) OPERATOR_BIN=$(or $(OPERATOR_BIN),$(CARGO_TARGET_DIR)/operator/debug/redoubt-operator) \
-	    RUSTC_WRAPPER=$(CURDIR)/tools/rustc-for-tests conformance/kubernetes/run $(ONLY)
+	    conformance/kubernetes/run $(ONLY)
 
 growth: build
 	@tools/install-client

@@ -29,7 +29,8 @@ fn emit_function_order_linker_script() {
     let flags = variable("CARGO_ENCODED_RUSTFLAGS");
     let is_default_linker =
         variable("RUSTC_LINKER").is_empty() && !flags.contains("-fuse-ld") && !flags.contains("linker");
-    if variable("PROFILE") == "release" && is_default_linker {
+    let is_quick_build = variable("RUSTC_WORKSPACE_WRAPPER").ends_with("quick-rustc");
+    if variable("PROFILE") == "release" && !is_quick_build && is_default_linker {
         println!("cargo::rerun-if-changed={HOT_FUNCTIONS_SCRIPT}");
         // Use a copy, because the target directory may outlive this checkout.
         let script = Path::new(&variable("OUT_DIR")).join("hot-functions.ld");
