@@ -20,9 +20,10 @@ pub use crate::rewrite::RuleQueries;
 pub use redoubt_sql::tree::MatchKind;
 
 /// The type of a statement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommandType {
     /// A SELECT, VALUES or TABLE statement.
+    #[default]
     Select,
     /// An INSERT statement.
     Insert,
@@ -47,8 +48,8 @@ impl CommandType {
     }
 }
 
-/// One analyzed SELECT, INSERT, UPDATE, DELETE or MERGE, or a subquery of one.
-#[derive(Clone, Debug, PartialEq)]
+/// One analyzed SELECT, INSERT, UPDATE, DELETE or MERGE, or a subquery of one. The default is an empty SELECT.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Query {
     /// The statement type.
     pub command: CommandType,
@@ -194,6 +195,38 @@ pub struct RangeTblEntry {
     pub sample: Option<Box<TableSample>>,
     /// Whether ONLY was specified, which excludes the rows of child tables.
     pub only: bool,
+}
+
+impl RangeTblEntry {
+    /// Builds an entry that is not in a FROM clause and needs no privileges.
+    pub fn new(
+        kind: RteKind,
+        alias: Arc<str>,
+        column_names: Vec<Arc<str>>,
+        columns: Vec<ColumnType>,
+    ) -> Self {
+        RangeTblEntry {
+            kind,
+            alias,
+            column_names,
+            columns,
+            lateral: false,
+            security_barrier: false,
+            security_quals: Vec::new(),
+            in_from_clause: false,
+            required_perms: Perms::default(),
+            selected_columns: Vec::new(),
+            modified_columns: Vec::new(),
+            also_updated: Vec::new(),
+            perms_relid: 0,
+            check_as_user: 0,
+            is_in_security_invoker_view: false,
+            repeats_name: false,
+            repeats_columns: false,
+            sample: None,
+            only: false,
+        }
+    }
 }
 
 /// A `TABLESAMPLE method (percent) [REPEATABLE (seed)]` clause. Its expressions cannot refer to columns.

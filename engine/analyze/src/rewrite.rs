@@ -338,7 +338,7 @@ pub(crate) fn not_supported_error(message: impl Into<String>) -> PgError {
 }
 
 fn empty_result_query() -> Query {
-    let mut query = crate::statements::setop::empty_query();
+    let mut query = Query::default();
     add_qual(&mut query, crate::types::coerce::make_const(Datum::Bool(false), types::BOOL));
     query
 }

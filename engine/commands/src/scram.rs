@@ -13,8 +13,6 @@ use std::num::NonZeroU32;
 
 /// The size in bytes of a SHA-256 hash, and of each key.
 pub const KEY_BYTES: usize = 32;
-/// The number of key derivation iterations for new passwords, as in PostgreSQL.
-pub const DEFAULT_ITERATIONS: u32 = 4096;
 /// The size in bytes of the salt for new passwords.
 pub const SALT_BYTES: usize = 16;
 /// The Base64 codec. Like PostgreSQL, it ignores the unused bits of the last digit.

@@ -43,7 +43,7 @@ impl CallKind {
 }
 
 /// The clause name for the error message if this kind of call is not allowed in `expr_kind`; `None` if it is allowed.
-fn forbidding_clause_name(expr_kind: ParseExprKind, call_kind: CallKind) -> Option<&'static str> {
+pub(crate) fn forbidding_clause_name(expr_kind: ParseExprKind, call_kind: CallKind) -> Option<&'static str> {
     let window = call_kind == CallKind::Window;
     Some(match expr_kind {
         ParseExprKind::SelectTarget

@@ -295,7 +295,7 @@ impl Printer<'_> {
             self.print_list(together, |p, target| p.print_assigned_column(target, table))?;
             self.print_text(") = (");
             // The query level that wraps the subquery's columns into one value is not printed.
-            self.scopes.push(self.build_scope(&crate::statements::setop::empty_query()));
+            self.scopes.push(self.build_scope(&Query::default()));
             self.print_query(select, None, false)?;
             self.scopes.pop();
             self.print_text(")");

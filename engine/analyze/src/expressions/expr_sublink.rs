@@ -1,6 +1,7 @@
 //! Subqueries in expressions (PostgreSQL's transformSubLink).
 
 use crate::analyzer::{Analyzer, ParseExprKind};
+use crate::clauses::agg::{CallKind, forbidding_clause_name};
 use crate::query::{ColumnType, Expr, Query, SubLink, SubLinkKind, SubLinkTest, TargetEntry};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
@@ -171,32 +172,8 @@ impl Analyzer<'_> {
                 return Ok(());
             }
             ParseExprKind::FromFunction | ParseExprKind::Other => return Ok(()),
-            ParseExprKind::Where => "WHERE",
-            ParseExprKind::Having => "HAVING",
-            ParseExprKind::Filter => "FILTER",
-            ParseExprKind::Limit => "LIMIT",
-            ParseExprKind::Offset => "OFFSET",
-            ParseExprKind::Returning => "RETURNING",
-            ParseExprKind::Values => "VALUES",
-            ParseExprKind::UpdateSource => "UPDATE",
-            ParseExprKind::JoinOn | ParseExprKind::JoinUsing | ParseExprKind::FromSubselect => {
-                "JOIN conditions"
-            }
-            ParseExprKind::WindowFrame => "window definitions",
-            ParseExprKind::CheckConstraint => "check constraints",
-            ParseExprKind::ColumnDefault => "DEFAULT expressions",
-            ParseExprKind::GeneratedColumn => "column generation expressions",
-            ParseExprKind::IndexExpression => "index expressions",
-            ParseExprKind::IndexPredicate => "index predicates",
-            ParseExprKind::AlterTransform => "transform expressions",
-            ParseExprKind::PartitionKey => "partition key expressions",
-            ParseExprKind::PartitionBound => "partition bound",
-            ParseExprKind::ExecuteParameter => "EXECUTE parameters",
-            ParseExprKind::CallArgument => "CALL arguments",
-            ParseExprKind::CopyWhere => "COPY FROM WHERE conditions",
-            ParseExprKind::MergeWhen => "MERGE WHEN conditions",
-            ParseExprKind::TriggerWhen => "trigger WHEN conditions",
-            ParseExprKind::Policy => "policy expressions",
+            ParseExprKind::FromSubselect => "JOIN conditions",
+            other => forbidding_clause_name(other, CallKind::Window).expect("it allows the kinds above only"),
         };
         Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,

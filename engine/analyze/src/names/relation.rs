@@ -145,27 +145,8 @@ impl Analyzer<'_> {
             rename_columns(&name, &mut column_names, &alias.columns)?;
         }
         let level = self.current_level();
-        level.rtable.push(RangeTblEntry {
-            kind,
-            alias: name.clone(),
-            repeats_name,
-            repeats_columns,
-            column_names,
-            columns,
-            lateral: false,
-            security_barrier: false,
-            security_quals: Vec::new(),
-            in_from_clause: true,
-            required_perms: Perms::default(),
-            selected_columns: Vec::new(),
-            modified_columns: Vec::new(),
-            also_updated: Vec::new(),
-            perms_relid: 0,
-            check_as_user: 0,
-            is_in_security_invoker_view: false,
-            sample: None,
-            only: false,
-        });
+        let entry = RangeTblEntry::new(kind, name.clone(), column_names, columns);
+        level.rtable.push(RangeTblEntry { repeats_name, repeats_columns, in_from_clause: true, ..entry });
         Ok(NamespaceItem::for_entry(name, level.rtable.len() - 1, types::RECORD))
     }
 

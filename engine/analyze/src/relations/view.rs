@@ -144,5 +144,5 @@ fn all_null_stand_in_query(view: &Relation) -> Box<Query> {
         target_attno: 0,
         origin: (0, 0),
     });
-    Box::new(Query { target_list: nulls.collect(), ..crate::statements::setop::empty_query() })
+    Box::new(Query { target_list: nulls.collect(), ..Query::default() })
 }

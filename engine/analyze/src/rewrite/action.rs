@@ -170,7 +170,7 @@ impl Analyzer<'_> {
         let args = [channel, payload.as_deref().unwrap_or_default()]
             .map(|text| make_const(Datum::text(text), types::TEXT));
         let expr = Expr::Call(Box::new(self.make_call(&*self.require_proc(PG_NOTIFY_OID)?, args.into())));
-        let mut query = crate::statements::setop::empty_query();
+        let mut query = Query::default();
         query.target_list.push(TargetEntry {
             expr,
             name: "pg_notify".into(),

@@ -2,7 +2,7 @@
 
 use crate::analyzer::ParseExprKind;
 use crate::query::{Call, ColumnType, CommandType, Expr, Query, TargetEntry};
-use crate::statements::setop::{empty_query, wrap_in_subquery};
+use crate::statements::setop::wrap_in_subquery;
 use crate::statements::statement::AnalyzeContext;
 use crate::types::coerce::CoercionContext;
 use crate::visit;
@@ -32,7 +32,7 @@ pub fn coerce_results(
         // Columns used to sort, group or compare rows must keep their types, so wrap the query first.
         let is_key = query.sort.iter().chain(&query.group_by).any(|key| key.target == at);
         if is_key || query.set_operation.is_some() || query.distinct.is_some() || !query.windows.is_empty() {
-            *query = wrap_in_subquery(std::mem::replace(query, empty_query()));
+            *query = wrap_in_subquery(std::mem::take(query));
         }
         let entry = match query.command {
             CommandType::Select => &mut query.target_list[at],

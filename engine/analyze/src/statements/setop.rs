@@ -8,7 +8,7 @@ use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::clauses::target::TargetList;
 use crate::names::scope::{NamespaceColumns, NamespaceItem, make_var};
 use crate::query::{
-    ColumnType, CommandType, Expr, FromExpr, FromItem, Position, Query, RteKind, SetOp, SetOperation,
+    ColumnType, CommandType, Expr, FromItem, Position, Query, RangeTblEntry, RteKind, SetOp, SetOperation,
     SortGroup, TargetEntry,
 };
 use crate::types::coerce::CoercionContext;
@@ -318,7 +318,7 @@ impl Analyzer<'_> {
         if own.iter().zip(columns).all(|(own, (ty, _))| own.type_oid == ty.type_oid) {
             return Ok(());
         }
-        let mut leaf = std::mem::replace(&mut **leaf, empty_query());
+        let mut leaf = std::mem::take(&mut **leaf);
         let plain = leaf.set_operation.is_none()
             && leaf.sort.is_empty()
             && leaf.group_by.is_empty()
@@ -408,7 +408,7 @@ pub(crate) fn wrap_in_subquery(query: Query) -> Query {
         .filter(|entry| !entry.junk)
         .map(|entry| (entry.name.clone(), entry.expr.ty()))
         .collect();
-    let mut outer = empty_query();
+    let mut outer = Query::default();
     let target = |(index, (name, ty)): (usize, &(Arc<str>, ColumnType))| TargetEntry {
         expr: Expr::Var(make_var(0, (index + 1) as i16, *ty, 0, Position::default())),
         name: name.clone(),
@@ -418,27 +418,10 @@ pub(crate) fn wrap_in_subquery(query: Query) -> Query {
     };
     outer.target_list = shown.iter().enumerate().map(target).collect();
     outer.jointree.items.push(FromItem::Rte(0));
-    outer.rtable.push(crate::query::RangeTblEntry {
-        kind: RteKind::Subquery(Box::new(increment_outer_levels(query))),
-        alias: "*SELECT*".into(),
-        column_names: shown.iter().map(|(name, _)| name.clone()).collect(),
-        columns: shown.iter().map(|(_, ty)| *ty).collect(),
-        lateral: false,
-        security_barrier: false,
-        security_quals: Vec::new(),
-        in_from_clause: true,
-        required_perms: Default::default(),
-        selected_columns: Vec::new(),
-        modified_columns: Vec::new(),
-        also_updated: Vec::new(),
-        perms_relid: 0,
-        check_as_user: 0,
-        is_in_security_invoker_view: false,
-        repeats_name: false,
-        repeats_columns: false,
-        sample: None,
-        only: false,
-    });
+    let (names, columns) = shown.into_iter().unzip();
+    let kind = RteKind::Subquery(Box::new(increment_outer_levels(query)));
+    let entry = RangeTblEntry::new(kind, "*SELECT*".into(), names, columns);
+    outer.rtable.push(RangeTblEntry { in_from_clause: true, ..entry });
     outer
 }
 
@@ -447,39 +430,4 @@ pub(crate) fn wrap_in_subquery(query: Query) -> Query {
 fn increment_outer_levels(mut query: Query) -> Query {
     crate::visit::shift_outer_levels(&mut query, 1);
     query
-}
-
-/// An empty SELECT query.
-pub(crate) fn empty_query() -> Query {
-    Query {
-        command: CommandType::Select,
-        rtable: Vec::new(),
-        jointree: FromExpr::default(),
-        target_list: Vec::new(),
-        result_relation: None,
-        on_conflict: None,
-        returning: Vec::new(),
-        merge: Vec::new(),
-        group_by: Vec::new(),
-        grouping_sets: None,
-        written_groups: None,
-        having: None,
-        has_aggs: false,
-        windows: Vec::new(),
-        has_target_srfs: false,
-        distinct: None,
-        sort: Vec::new(),
-        limit_offset: None,
-        limit_count: None,
-        with_ties: false,
-        row_marks: Vec::new(),
-        ctes: Vec::new(),
-        set_operation: None,
-        constraint_deps: Vec::new(),
-        overriding_system: None,
-        rule_queries: None,
-        hints: None,
-        view_check_options: Vec::new(),
-        policy_checks: Vec::new(),
-    }
 }

@@ -69,8 +69,7 @@ impl LevelPlanner<'_, '_> {
                 self.table_kind(range, local, &base.restrictions)?
             }
             RteKind::Subquery(query) => {
-                let (query, is_barrier) =
-                    (std::mem::replace(&mut **query, empty_query()), entry.security_barrier);
+                let (query, is_barrier) = (std::mem::take(&mut **query), entry.security_barrier);
                 BaseRelKind::Subquery(Rc::new(self.push_down_and_plan_subquery(base, query, is_barrier)?))
             }
             RteKind::Function { .. } => BaseRelKind::Function,
@@ -492,41 +491,6 @@ fn sampled_fraction(sample: &TableSample, tuples: f64) -> f64 {
         _ => 10.0,
     };
     if (0.0..=100.0).contains(&percent) { percent / 100.0 } else { 0.1 }
-}
-
-/// Returns an empty query, used as a placeholder when a query is moved out.
-pub(crate) fn empty_query() -> Query {
-    Query {
-        command: CommandType::Select,
-        rtable: Vec::new(),
-        jointree: FromExpr::default(),
-        target_list: Vec::new(),
-        result_relation: None,
-        on_conflict: None,
-        returning: Vec::new(),
-        merge: Vec::new(),
-        group_by: Vec::new(),
-        grouping_sets: None,
-        written_groups: None,
-        having: None,
-        has_aggs: false,
-        windows: Vec::new(),
-        has_target_srfs: false,
-        distinct: None,
-        sort: Vec::new(),
-        limit_offset: None,
-        limit_count: None,
-        with_ties: false,
-        row_marks: Vec::new(),
-        ctes: Vec::new(),
-        set_operation: None,
-        constraint_deps: Vec::new(),
-        overriding_system: None,
-        rule_queries: None,
-        hints: None,
-        view_check_options: Vec::new(),
-        policy_checks: Vec::new(),
-    }
 }
 
 /// Returns the output column that is the only key of a query's DISTINCT or GROUP BY. It may be used only for estimates.

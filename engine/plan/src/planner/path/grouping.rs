@@ -140,7 +140,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Replaces the values that the grouping computes by its output columns, in all expressions above it.
     fn replace_exprs_above_grouping(&mut self, group_by: &[SortGroup], outputs: &[Expr], range: usize) {
-        let mut query = std::mem::replace(&mut self.query, super::base::empty_query());
+        let mut query = std::mem::take(&mut self.query);
         for (at, entry) in query.target_list.iter_mut().enumerate() {
             // Match these keys by position. A constant key is NULL in the sets that lack it, and different volatile
             // keys may look alike.

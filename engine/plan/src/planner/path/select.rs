@@ -1,6 +1,5 @@
 //! Plans one SELECT level, from its FROM list to its final paths.
 
-use super::base::empty_query;
 use super::run_condition::{RankLimit, rank_limit};
 use crate::builder::Builder;
 use crate::planner::estimate::cost::exprs_cost;
@@ -202,7 +201,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         paths: Vec<Rc<Path>>,
         placeholder_rels: RelSet,
     ) -> PlannedLevel {
-        let query = std::mem::replace(&mut self.query, empty_query());
+        let query = std::mem::take(&mut self.query);
         let trees = self
             .base_rels
             .values()

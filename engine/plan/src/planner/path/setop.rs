@@ -127,7 +127,7 @@ impl LevelPlanner<'_, '_> {
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
             return Err(PgError::internal("a leaf of a set operation is a subquery"));
         };
-        let query = std::mem::replace(&mut **query, super::base::empty_query());
+        let query = std::mem::take(&mut **query);
         let PlannedLevel { level, paths } = self.builder.plan_level_with_request(query, demand)?;
         let mut leaves = Vec::with_capacity(paths.len());
         for input in paths {

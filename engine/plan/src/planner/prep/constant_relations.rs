@@ -9,7 +9,6 @@ use crate::builder::Builder;
 use crate::flatten::any_query_level;
 use crate::metadata::Rewrite;
 use crate::planner::inspect::returns_set;
-use crate::planner::path::base::empty_query;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{CommandType, Expr, Query, RangeTblEntry, RteKind, TargetEntry};
 use redoubt_analyze::visit;
@@ -30,7 +29,7 @@ impl Builder<'_> {
                     target_attno: 0,
                     origin: (0, 0),
                 }));
-            entry.kind = RteKind::Subquery(Box::new(Query { target_list, ..empty_query() }));
+            entry.kind = RteKind::Subquery(Box::new(Query { target_list, ..Query::default() }));
         }
     }
 

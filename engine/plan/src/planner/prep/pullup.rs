@@ -24,7 +24,6 @@ use crate::join::JoinType;
 use crate::metadata::{Rewrite, RewritePermit};
 use crate::planner::inspect;
 use crate::planner::level::JoinTree;
-use crate::planner::path::base::empty_query;
 use crate::planner::plan::sublink::outer_rt_indexes;
 use crate::planner::relset::RelSet;
 use crate::range::{PlanRange, RangeKind};
@@ -318,7 +317,7 @@ impl SubqueryPullUp<'_, '_> {
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
             unreachable!("only subqueries are dissolved")
         };
-        let mut query = std::mem::replace(&mut **query, empty_query());
+        let mut query = std::mem::take(&mut **query);
         let lateral = self.query.rtable[local].lateral;
         self.query.rtable[local].kind = RteKind::Join;
         self.query.row_marks.append(&mut query.row_marks);

@@ -58,25 +58,5 @@ pub(crate) fn synthetic_entry(
     column_names: Vec<Arc<str>>,
     columns: &[ColumnType],
 ) -> RangeTblEntry {
-    RangeTblEntry {
-        kind,
-        alias: alias.into(),
-        column_names,
-        columns: columns.to_vec(),
-        lateral: false,
-        security_barrier: false,
-        security_quals: Vec::new(),
-        in_from_clause: false,
-        required_perms: Perms(0),
-        selected_columns: Vec::new(),
-        modified_columns: Vec::new(),
-        also_updated: Vec::new(),
-        perms_relid: 0,
-        check_as_user: 0,
-        is_in_security_invoker_view: false,
-        repeats_name: false,
-        repeats_columns: false,
-        sample: None,
-        only: false,
-    }
+    RangeTblEntry::new(kind, alias.into(), column_names, columns.to_vec())
 }

@@ -13,7 +13,6 @@ use crate::builder::column_var;
 use crate::metadata::{PlannerContext, Rewrite, RowUse};
 use crate::planner::conditions::clause::as_binary_operator;
 use crate::planner::conditions::equivalence::strip_relabel;
-use crate::planner::path::base::empty_query;
 use crate::planner::plan::sublink::operator_symbol;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -203,6 +202,6 @@ fn values_query(rows: Vec<Vec<Expr>>, columns: &[ColumnType]) -> Query {
         target_list: (1..).zip(names.iter().zip(columns)).map(target).collect(),
         rtable: vec![synthetic_entry(RteKind::Values(rows), "*VALUES*", names, columns)],
         jointree: FromExpr { items: vec![FromItem::Rte(0)], quals: None },
-        ..empty_query()
+        ..Query::default()
     }
 }
