@@ -21,7 +21,7 @@ pub(crate) enum Arguments {
     /// Creates a cluster in a metadata store, and prints a token with which machines join it. Keep the token secret.
     #[command(after_help = ETCD_VARIABLES_HELP)]
     Init {
-        /// etcd://HOST[:PORT],...[/NAME], or etcds:// for TLS. In a pod, also kubernetes://NAMESPACE/SECRET, which
+        /// `etcd://HOST[:PORT],...[/NAME]`, or etcds:// for TLS. In a pod, also kubernetes://NAMESPACE/SECRET, which
         /// doubles as the join token.
         #[arg(long, value_name = "URL")]
         metadata: String,

@@ -100,7 +100,7 @@ pub(super) struct Heartbeat {
     pub(super) member: Member,
     /// The instance's volume epoch once it has taken over as the writer, otherwise 0.
     pub(super) epoch: u64,
-    /// The instance's [`redoubt_wire::Keepalive`] settings, for the client connections that the router proxies to other
+    /// The instance's [`redoubt_wire::KeepaliveSettings`], for the client connections that the router proxies to other
     /// machines.
     pub(super) keepalive: Option<[u32; 4]>,
 }

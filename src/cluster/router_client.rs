@@ -25,14 +25,14 @@ pub(super) enum RoleAssignment {
     Writer(WriterAssignment),
 }
 
-/// An instance's appointment as the writer. It holds the readers listed in [`RouterMessage::Writer`], and the event
+/// An instance's appointment as the writer. It holds the readers listed in [`RouterMessage::Lead`], and the event
 /// channel of the thread that streams the log to those readers.
 pub(super) struct WriterAssignment {
     pub(super) reader_run_ids: Vec<u64>,
     pub(super) events: EventChannel,
 }
 
-/// A client that the router has handed to this instance: the contents of a [`RouterMessage::IncomingClient`] and its
+/// A client that the router has handed to this instance: the contents of a [`RouterMessage::Client`] and its
 /// attached files.
 struct IncomingClient {
     socket: OwnedFd,

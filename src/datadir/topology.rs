@@ -65,7 +65,7 @@ impl DataDirectory {
     }
 
     /// Returns the directory's membership details from `machine.json`, if it has joined a multi-machine cluster. Unlike
-    /// [`Self::member`], this also returns them for a standby.
+    /// [`Self::as_cluster_member`], this also returns them for a standby.
     pub(crate) fn machine(&self) -> Option<&Machine> {
         self.topology.machine()
     }

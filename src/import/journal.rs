@@ -11,7 +11,7 @@ pub(super) const NAME_PREFIX: &str = "redoubt_import_";
 pub(super) const DROP_JOURNAL_SQL: &str = "DROP TABLE redoubt_import.journal; DROP SCHEMA redoubt_import";
 
 /// The kind of a row in the journal table, which records an import's progress. The variant names, and those of
-/// [`Phase`], are stored in that table.
+/// [`JournalRowKind::Phase`], are stored in that table.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum JournalRowKind {
     Source,

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
 
-/// How long one [`Request::Compare`] runs.
+/// How long one [`PageCopyRequest::Compare`] runs.
 const COMPARE_TIME_SLICE: Duration = Duration::from_millis(500);
 
 #[derive(Serialize, Deserialize)]

@@ -90,7 +90,7 @@ impl<D: ResponseSink, R: CopyDataSource> ResponseBuffer<D, R> {
     }
 
     /// Takes a multiple of `unit_bytes` out of the buffer, together with the sink that writes to the client. Returns
-    /// `None` if fewer than `unit_bytes` are pending. [`Output::finish_write`] puts both back.
+    /// `None` if fewer than `unit_bytes` are pending. [`ResponseBuffer::finish_write`] puts both back.
     #[inline]
     pub fn take_for_write(&self, unit_bytes: usize) -> Option<(BytesMut, D)> {
         let mut pending = self.pending.lock();

@@ -196,7 +196,8 @@ impl Reactor {
 
 impl SocketRegistration {
     /// Returns ready if there may be data to read. The readable flag is cleared before the read, so that no event
-    /// during the read is lost. A caller that may have left data unread must call [`Registration::mark_readable`].
+    /// during the read is lost. A caller that may have left data unread must call
+    /// [`SocketRegistration::mark_readable`].
     pub(crate) fn poll_take_readable(&self, context: &Context<'_>) -> Poll<()> {
         let mut readiness = self.source.readiness.lock();
         // A timer may fire before any thread has collected a pending event. Try to read anyway, so that data that

@@ -59,7 +59,7 @@ pub enum Expr {
     Or(Vec<Expr>),
     /// The logical negation (NOT) of the operand.
     Not(Box<Expr>),
-    /// IS [NOT] NULL. On a composite value it tests all fields, as in PostgreSQL.
+    /// `IS [NOT] NULL`. On a composite value it tests all fields, as in PostgreSQL.
     IsNull {
         /// The expression being tested.
         arg: Box<Expr>,
@@ -68,7 +68,7 @@ pub enum Expr {
         /// Whether the argument is a composite value, in which case each of its fields is tested for NULL.
         row: bool,
     },
-    /// An IS [NOT] TRUE, FALSE or UNKNOWN test.
+    /// An `IS [NOT] TRUE`, FALSE or UNKNOWN test.
     BooleanTest {
         /// The expression being tested.
         arg: Box<Expr>,
@@ -77,7 +77,7 @@ pub enum Expr {
         /// Whether the test is IS NOT rather than IS.
         negated: bool,
     },
-    /// An IS [NOT] DISTINCT FROM test, implemented with an equality operator.
+    /// An `IS [NOT] DISTINCT FROM` test, implemented with an equality operator.
     Distinct {
         /// The call of the equality operator on the two operands.
         equality: Box<Call>,

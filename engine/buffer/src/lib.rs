@@ -11,7 +11,7 @@
 //! | create, find, extend, drop relations | [`Space`]: `create_relation`, `relation`, `extend`, `pin`, `nblocks`, `drop_relation`, `sweep` |
 //! | keep a relation off the volume | [`Space::create_temporary_relation`]; change it through [`Relation::pool`] |
 //! | reserve IDs durably | [`Space::raise_reserved_limit`] with a [`ReservedIdKind`] |
-//! | wait | [`blocking`], around everything that may wait for long |
+//! | wait | [`run_blocking`], around everything that may wait for long |
 //! | test without storage nodes | [`MemVolume`], which keeps the log and rebuilds pages from it |
 //!
 //! The order is always: pin the pages (may fetch and block), begin the MTR (may block for log space), latch, check,

@@ -112,8 +112,8 @@ struct PageTable {
     slots: Vec<PoolEntry>,
     clock_hand: usize,
     fetches_in_flight: FxHashMap<PageId, Arc<InFlightFetch>>,
-    /// The ring of pages that large scans reuse: those loaded with [`Access::Once`] since the page table became full,
-    /// oldest first. The next such page replaces the oldest.
+    /// The ring of pages that large scans reuse: those loaded with [`AccessHint::Once`] since the page table became
+    /// full, oldest first. The next such page replaces the oldest.
     scan_ring: VecDeque<PageId>,
 }
 

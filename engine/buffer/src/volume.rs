@@ -38,7 +38,7 @@ pub type WaitForPagesFn = Box<dyn FnOnce() -> Vec<PgResult<Page>> + Send>;
 /// The volume interface used by the pool. It is implemented by `redoubt_client::Volume` and [`crate::MemVolume`].
 pub trait PageVolume: Send + Sync + 'static {
     /// Reads the page as of `at`, which must be an LSN that this instance knows to be durable. May block, and calls
-    /// [`crate::blocking`] itself before a long wait.
+    /// [`crate::run_blocking`] itself before a long wait.
     ///
     /// # Errors
     /// Fails if this instance is fenced, no segment can serve the read, or all copies of the page are damaged.

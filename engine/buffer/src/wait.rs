@@ -108,7 +108,7 @@ impl WaitEvent {
         result
     }
 
-    /// Like [`WaitEvent::report_during`], but also notifies the runtime through [`blocking`](crate::blocking).
+    /// Like [`WaitEvent::report_during`], but also notifies the runtime through [`crate::run_blocking`].
     pub fn report_while_blocking<R>(self, wait: impl FnOnce() -> R) -> R {
         self.report_during(|| crate::run_blocking(wait))
     }

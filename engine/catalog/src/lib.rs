@@ -4,7 +4,7 @@
 //! | Task | Entry point |
 //! |---|---|
 //! | create the catalogs of a new volume | [`bootstrap()`] |
-//! | connect | [`Catalog::session`] → [`SessionCatalog`] |
+//! | connect | [`Catalog::new_session`] → [`SessionCatalog`] |
 //! | look up objects | [`PageStore::new`], its `view()` → [`CatalogView`]; without a volume [`MemoryCatalog::view`] |
 //! | modify objects | [`ddl::Ddl::new`] over a [`PageStore`] or a [`MemoryCatalog`] |
 //! | end a transaction | [`SessionCatalog::begin_commit`], [`SessionCatalog::on_transaction_end`] |

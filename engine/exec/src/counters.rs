@@ -72,11 +72,11 @@ impl Exec<'_> {
 /// A transaction's scan counters for one table or index.
 #[derive(Clone, Copy, Default)]
 pub struct ScanCounts {
-    /// The number of scans started ([`Count::Scans`]).
+    /// The number of scans started.
     pub scan_count: u64,
-    /// The number of rows returned by sequential scans, or of entries returned by index scans ([`Count::Returned`]).
+    /// The number of rows returned by sequential scans, or of entries returned by index scans.
     pub tuples_returned: u64,
-    /// The number of live rows fetched through an index ([`Count::RowsFetched`]).
+    /// The number of live rows fetched through an index.
     pub tuples_fetched: u64,
 }
 

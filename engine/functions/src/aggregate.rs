@@ -2,7 +2,7 @@
 //!
 //! An aggregate is defined by its `pg_aggregate` row: `aggtransfn` folds rows into a state, and `aggfinalfn` turns the
 //! state into the result. Functions whose state is an ordinary value (`int4larger`, any SQL function) are
-//! [`crate::builtin`]s, and the executor calls them like any other function. This module holds those that use an
+//! built-in functions, and the executor calls them like any other function. This module holds those that use an
 //! internal state, or that are faster when they update the state in place.
 //!
 //! The executor handles strictness here too: a strict transition function must not be called for a row with a NULL
@@ -177,7 +177,7 @@ static COMBINE_FNS: LazyLock<FxHashMap<&'static str, CombineFn>> = LazyLock::new
 /// Looks a transition function (or an inverse one, `aggminvtransfn`) up by `pg_proc.prosrc`.
 ///
 /// `None` means that it is an ordinary function of the state: look it up with
-/// [`crate::builtin`] and pass the state as its first argument.
+/// [`crate::find_builtin_by_prosrc`] and pass the state as its first argument.
 pub fn transition_function(prosrc: &str) -> Option<TransFn> {
     TRANSITION_FNS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
         ExtensionSymbol::Transition(function) => Some(function),
@@ -186,7 +186,7 @@ pub fn transition_function(prosrc: &str) -> Option<TransFn> {
 }
 
 /// Looks up a final function by `pg_proc.prosrc`. `None` means that it is an ordinary scalar function, to be looked up
-/// with [`crate::builtin`] instead.
+/// with [`crate::find_builtin_by_prosrc`] instead.
 pub fn final_function(prosrc: &str) -> Option<FinalFn> {
     FINAL_FNS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
         ExtensionSymbol::Final(function) => Some(function),
@@ -195,7 +195,7 @@ pub fn final_function(prosrc: &str) -> Option<FinalFn> {
 }
 
 /// Looks up a combine function by `pg_proc.prosrc`. `None` means that it is an ordinary scalar function, to be looked
-/// up with [`crate::builtin`] instead.
+/// up with [`crate::find_builtin_by_prosrc`] instead.
 pub fn combine_function(prosrc: &str) -> Option<CombineFn> {
     COMBINE_FNS.get(prosrc).copied()
 }

@@ -17,7 +17,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A source of interrupts for a running statement.
 pub trait Interruptible: Send + Sync {
-    /// Checks for a pending interrupt, and calls [`memory::check`].
+    /// Checks for a pending interrupt, and calls [`memory::check_memory_limit`].
     ///
     /// # Errors
     /// Returns the error that must abort the statement.

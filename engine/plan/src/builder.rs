@@ -95,7 +95,7 @@ pub(crate) struct Builder<'a> {
     pub prunable_partition_count: Cell<usize>,
     /// Whether any of the statement's tables has pages at planning time. See [`crate::Plan::has_nonempty_table`].
     pub has_nonempty_table: Cell<bool>,
-    /// Whether a cast may run a domain's constraints. See [`crate::Plan::checks_domains`].
+    /// Whether a cast may run a domain's constraints. See [`crate::Plan::may_check_domain_constraints`].
     pub checks_domains: bool,
     /// Whether the planner might find a much better plan if it knew the parameter values.
     pub is_parameter_sensitive: bool,

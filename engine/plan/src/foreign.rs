@@ -80,7 +80,8 @@ pub struct RemoteColumn {
     pub rt_index: usize,
     /// The column's position in its range-table entry, counted from 0.
     pub column_index: usize,
-    /// The slot that receives the column's value. `None` if the slot is taken from [`ForeignScan::table`] instead.
+    /// The slot that receives the column's value. `None` if the slot is taken from [`ForeignScan::table_columns`]
+    /// instead.
     pub slot: Option<Slot>,
 }
 

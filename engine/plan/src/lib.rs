@@ -1,6 +1,6 @@
 //! The planner, which turns an analyzed query into a tree of physical nodes.
 //!
-//! [`plan`] turns a typed query tree into a [`Plan`]. A plan is immutable and shareable. All its references are
+//! [`plan()`] turns a typed query tree into a [`Plan`]. A plan is immutable and shareable. All its references are
 //! resolved to positions (slots) in one array of values (the frame), so execution needs no lookups. Costs and choices
 //! follow PostgreSQL's planner, so that EXPLAIN shows plans of the same shape.
 

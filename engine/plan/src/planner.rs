@@ -90,7 +90,7 @@ fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>, row_use: RowUse) -
 /// clause, which refers to the table as range-table entry 0.
 ///
 /// # Errors
-/// The same as [`plan`].
+/// The same as [`plan()`].
 pub fn plan_copy_from(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     let mut builder = Builder::new(ctx);
     let condition_reads = condition.as_ref().is_some_and(may_see_statement_changes);

@@ -220,7 +220,7 @@ pub enum Step {
         /// The slot for the result.
         out: Slot,
     },
-    /// IS [NOT] NULL of a value that is not a row.
+    /// `IS [NOT] NULL` of a value that is not a row.
     IsNull {
         /// The slot of the value to test.
         arg: Slot,

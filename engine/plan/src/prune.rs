@@ -181,7 +181,7 @@ pub(crate) struct BoundSearch<'a> {
 struct ColumnRestriction<'a> {
     column: usize,
     value: &'a Datum,
-    /// The comparison, or `None` for [`IndexKeyPredicate::IsNullOrBoolean`].
+    /// The comparison, or `None` for [`PartitionKeyCondition::IsNullOrBoolean`].
     key_comparison: Option<&'a Comparison>,
 }
 

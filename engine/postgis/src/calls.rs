@@ -25,8 +25,8 @@ macro_rules! set {
     ($($closure:tt)+) => { $crate::guarded!(redoubt_extensions::calls::build_rows; $($closure)+) };
 }
 
-/// Builds the `FinalFn` of an aggregate whose transition function is [`gather`]: `gathered!(ctx, |rows| ...)`. Each row
-/// contains the aggregate's arguments.
+/// Builds the `FinalFn` of an aggregate whose transition function is [`collect_rows_transition`]: `gathered!(ctx,
+/// |rows| ...)`. Each row contains the aggregate's arguments.
 #[macro_export]
 macro_rules! gathered {
     ($ctx:pat, |$rows:ident| $body:expr) => {
@@ -217,7 +217,7 @@ pub fn collect_rows_transition(_: &CallContext<'_>, state: &mut AggState, args: 
     Ok(())
 }
 
-/// Returns the rows that [`gather`] has stored.
+/// Returns the rows that [`collect_rows_transition`] has stored.
 pub fn collected_rows(state: &AggState) -> &[Vec<Datum>] {
     state.get::<CollectedRows>().map_or(&[], |gathered| &gathered.rows)
 }

@@ -42,7 +42,7 @@ pub(crate) struct Notifications {
     /// Must be acquired before `queue`.
     commit_order_lock: Mutex<()>,
     queue: Mutex<NotificationQueue>,
-    /// A copy of [`Queue::bytes`] that can be read without the lock.
+    /// A copy of [`NotificationQueue::bytes`] that can be read without the lock.
     queued_bytes: AtomicUsize,
 }
 

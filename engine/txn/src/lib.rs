@@ -14,7 +14,7 @@
 //! | lock rows | [`RowLocks::try_lock`], under the row's page latch; then [`Txn::wait_for_xid`] each conflicting transaction |
 //! | support SERIALIZABLE | [`Snapshot::serializable_reader`] for reads, [`Txn::record_serializable_write`] for writes |
 //! | commit in two phases | [`Txn::prepare`], [`TxnManager::finish_prepared`] |
-//! | replicate logically | [`Txn::log_change`]; [`TxnManager::acquire_slot`] → [`AcquiredSlot::reader`] |
+//! | replicate logically | [`Txn::log_change`]; [`TxnManager::acquire_slot`] → [`AcquiredSlot::open_change_reader`] |
 //! | get commit timestamps | [`TxnManager::configure_commit_timestamps`], [`TxnManager::commit_timestamp`] |
 //! | remove dead rows | [`TxnManager::database_horizon`] → [`Horizon::is_visible_to_all`] |
 //! | respond to the client | once VDL has reached the LSN that `commit` returned; for rows and errors within a transaction, [`Backend::dependency_lsn`] |

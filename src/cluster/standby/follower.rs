@@ -193,8 +193,8 @@ impl ArchiveFollower {
         Ok(())
     }
 
-    /// Like [`Self::catch_up`], but if the replayed log ends in the middle of a backtrack, waits for more log until the
-    /// backtrack is complete. Releases up to 0.4.0 could leave a standby in that state.
+    /// Like [`Self::replay_received_log`], but if the replayed log ends in the middle of a backtrack, waits for more
+    /// log until the backtrack is complete. Releases up to 0.4.0 could leave a standby in that state.
     pub(super) fn catch_up_until_consistent(&self) -> Result<()> {
         self.replay_received_log()?;
         while self.is_backtrack_in_progress()? {

@@ -32,7 +32,7 @@ pub struct Manifest {
     pub segment_pages: u64,
 }
 
-/// The content of an [`ObjectKind::Base`] object. Archive format 3 wrote only `manifest`.
+/// The content of an [`ObjectKind::BaseBackup`] object. Archive format 3 wrote only `manifest`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BaseBackupContents {
     #[serde(flatten)]

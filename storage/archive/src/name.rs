@@ -83,7 +83,7 @@ pub struct ArchiveObjectName {
     /// Counts the writer's attempts to write objects, so that no name is used twice.
     pub serial: u64,
     /// A part number, part count or flag, depending on `kind`. See [`ObjectKind::BaseBackup`] and
-    /// [`ObjectName::is_last_before_shutdown`].
+    /// [`ArchiveObjectName::is_last_before_shutdown`].
     pub part: u64,
     /// The object's timestamp.
     pub time: Time,

@@ -135,8 +135,8 @@ struct BaseImageState {
 impl BaseImage {
     /// Creates an origin, a point-in-time image of the archived volume, in a new directory. The origin is independent
     /// of the archive, unless the plan was made with [`RestorePlan::with_on_demand_fetch`]. An on-demand origin uses an
-    /// older base backup if the best one is missing an object. Call [`BaseImage::abandon`] before removing the
-    /// directory, even after an error.
+    /// older base backup if the best one is missing an object. Call [`BaseImage::release_hold_of_abandoned_image`]
+    /// before removing the directory, even after an error.
     ///
     /// # Errors
     /// When an object store fails, or the log is damaged. Images are checked when they are read.

@@ -138,7 +138,7 @@ impl Wake for UnparkWaker {
     }
 }
 
-/// The future returned by [`Waiters::wait`]. It removes itself from the queue when dropped.
+/// The future returned by [`VdlWaiters::wait`]. It removes itself from the queue when dropped.
 pub(crate) struct DurabilityWaitFuture<'a> {
     waiters: &'a VdlWaiters,
     lsn: Lsn,

@@ -24,7 +24,7 @@ use image::SimulatedFile;
 use image::SplitMix64;
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, check_name};
 
-/// The kind of file operation to fail once with EIO. See [`CrashSimStorage::inject`].
+/// The kind of file operation to fail once with EIO. See [`CrashSimStorage::inject_fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
     /// A write fails. The first half of its bytes is still written, unless the target is a control file, which stays

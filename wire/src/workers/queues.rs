@@ -20,7 +20,7 @@ struct NonEmptyQueueCount(AtomicUsize);
 #[repr(align(64))]
 struct RunQueue {
     tasks: Mutex<VecDeque<Runnable>>,
-    /// Whether the queue has tasks. Changed under the queue's lock, together with [`Queues::nonempty_count`].
+    /// Whether the queue has tasks. Changed under the queue's lock, together with [`WorkerRunQueues::nonempty_count`].
     has_tasks: AtomicBool,
     /// The number of times that a task started to run while other tasks were waiting.
     contended_run_count: AtomicU64,

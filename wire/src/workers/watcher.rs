@@ -50,7 +50,7 @@ pub(super) struct PoolActivity {
     last_task_id: AtomicU64,
     /// When a task last finished running after it had exceeded its time slice.
     last_long_run_us: AtomicU64,
-    /// A copy of [`State::check_rate`] that can be read without the mutex.
+    /// A copy of [`super::PoolState::check_rate`] that can be read without the mutex.
     check_rate: AtomicU8,
 }
 

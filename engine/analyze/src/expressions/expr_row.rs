@@ -203,7 +203,7 @@ impl Analyzer<'_> {
         Ok(*call)
     }
 
-    /// Analyzes IS [NOT] DISTINCT FROM. Row constructors are compared field by field, and a plain NULL on one side
+    /// Analyzes `IS [NOT] DISTINCT FROM`. Row constructors are compared field by field, and a plain NULL on one side
     /// becomes a null test.
     pub(crate) fn transform_distinct(
         &mut self,

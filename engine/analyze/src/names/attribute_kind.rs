@@ -33,8 +33,8 @@ impl AttributeKind {
 }
 
 impl Var {
-    /// Builds a reference to the [pseudo-column](AttributeKind::Presence) that is true if range-table entry `rt` has a
-    /// row, and NULL where an outer join found no match.
+    /// Builds a reference to the [pseudo-column](AttributeKind::RowPresence) that is true if range-table entry `rt` has
+    /// a row, and NULL where an outer join found no match.
     pub fn row_presence(rt: usize) -> Var {
         let (type_oid, position) = (redoubt_functions::types::BOOL, Position::default());
         Var { rt, attno: ROW_PRESENCE_ATTNO, type_oid, typmod: -1, collation: 0, levels_up: 0, position }

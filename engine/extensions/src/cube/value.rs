@@ -98,7 +98,7 @@ impl Cube {
         Cube::from_corners(at, at)
     }
 
-    /// Decodes a cube from sides that were encoded by [`Side::to_bytes`].
+    /// Decodes a cube from sides that were encoded by [`DimensionExtent::to_bytes`].
     pub(super) fn from_bytes(bytes: &[u8]) -> Cube {
         let sides = bytes.as_chunks().0.as_chunks().0.iter();
         Cube(sides.map(|[a, b]| DimensionExtent(f64::from_le_bytes(*a), f64::from_le_bytes(*b))).collect())

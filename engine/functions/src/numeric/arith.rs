@@ -77,7 +77,7 @@ impl Numeric {
         Ok(Self::zero())
     }
 
-    /// `self / other`, at the scale that [`Numeric::quotient_scale`] chooses.
+    /// `self / other`, at the scale that `quotient_scale` chooses.
     ///
     /// # Errors
     /// `22012`, or `22003` when the result does not fit the storage format.

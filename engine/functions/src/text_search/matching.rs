@@ -74,7 +74,7 @@ impl SearchableDocument for InterruptibleVector<'_> {
     }
 }
 
-/// Like [`matches`], for a `tsvector`.
+/// Like [`matches()`], for a `tsvector`.
 ///
 /// # Errors
 /// Fails if the statement is interrupted.

@@ -75,7 +75,7 @@ impl NotificationQueue {
             + self.channel_count(PLACEHOLDER_LISTENER_PID) * super::BYTES_PER_LISTENED_CHANNEL as usize
     }
 
-    /// Retains all notifications pushed from now on, for [`Queue::listen_and_replay_retained`].
+    /// Retains all notifications pushed from now on, for [`Self::listen_and_replay_retained`].
     pub fn start_retaining_notifications(&mut self) {
         self.stop_retaining_notifications();
         self.retains_for_moved_listeners = true;
@@ -86,7 +86,7 @@ impl NotificationQueue {
         self.unlisten_all(PLACEHOLDER_LISTENER_PID);
     }
 
-    /// Like [`Queue::listen`], but a new listener first receives the channel's retained notifications.
+    /// Like [`Self::listen`], but a new listener first receives the channel's retained notifications.
     pub fn listen_and_replay_retained(&mut self, process_id: i32, key: ChannelKey) {
         let retained = self
             .channels

@@ -50,7 +50,7 @@ pub(super) trait OutputPlugin {
     /// Called when a table is seen for the first time or its definition has changed. `description.tables` is not empty.
     fn describe_tables(&mut self, description: Description, scope: &StatementScope<'_>) -> PgResult<()>;
     /// Gives the output plugin further details of a table's columns, if the change log contains them. Called after
-    /// [`Plugin::describe_tables`].
+    /// [`OutputPlugin::describe_tables`].
     fn add_column_details(&mut self, _table: Oid, _details: Vec<ColumnDetails>) {}
     /// Formats a row change. The table has already been described, and the rows match its columns.
     fn format_row_change(
@@ -196,7 +196,8 @@ pub(super) fn commit_time(commit: &LoggedCommit, scope: &StatementScope<'_>) -> 
     }
 }
 
-/// A sink that joins a transaction's decoded output into one message, for [`Framing::OneMessagePerTransaction`].
+/// A sink that joins a transaction's decoded output into one message, for
+/// [`TransactionFraming::OneMessagePerTransaction`].
 struct ConcatenatingSink(Vec<u8>);
 
 impl MessageSink for ConcatenatingSink {

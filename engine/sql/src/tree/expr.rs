@@ -118,7 +118,7 @@ pub enum Expr {
         arg: Box<Expr>,
         pos: usize,
     },
-    /// An IS [NOT] DISTINCT FROM test.
+    /// An `IS [NOT] DISTINCT FROM` test.
     Distinct {
         left: Box<Expr>,
         right: Box<Expr>,
@@ -145,7 +145,7 @@ pub enum Expr {
         negated: bool,
         pos: usize,
     },
-    /// An IS [NOT] TRUE, FALSE or UNKNOWN test. `value` is `None` for UNKNOWN.
+    /// An `IS [NOT] TRUE`, FALSE or UNKNOWN test. `value` is `None` for UNKNOWN.
     BooleanTest {
         arg: Box<Expr>,
         value: Option<bool>,

@@ -30,7 +30,7 @@ impl Cursor<'_> {
         Ok(Some(word))
     }
 
-    /// Parses ALL [PRIVILEGES] [(columns)] or a list of privileges. An empty result means ALL without columns.
+    /// Parses `ALL [PRIVILEGES] [(columns)]` or a list of privileges. An empty result means ALL without columns.
     fn parse_privileges(&mut self) -> PgResult<Vec<Privilege>> {
         if self.eat("all") {
             self.eat("privileges");

@@ -106,7 +106,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::RefreshMaterializedView { concurrently, name, with_data })
     }
 
-    /// Parses WITH [NO] DATA. The default is WITH DATA.
+    /// Parses `WITH [NO] DATA`. The default is WITH DATA.
     pub(super) fn parse_with_data(&mut self) -> PgResult<bool> {
         if !self.eat("with") {
             return Ok(true);

@@ -104,7 +104,7 @@ impl FieldTotal {
 }
 
 impl<'a> Group<&'a [u8]> {
-    /// Whether the items of a page built by [`RowFilter::build_page`] are aggregated groups of rows rather than single
+    /// Whether the items of a page built by [`RowFilter::filter_page`] are aggregated groups of rows rather than single
     /// rows.
     pub fn is_aggregated_page(page: &Page) -> bool {
         page.special() == AGGREGATED_MARKER

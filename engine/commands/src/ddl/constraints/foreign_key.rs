@@ -41,7 +41,7 @@ struct KeyEqualityOperators {
 }
 
 /// Adds a foreign key to a table that the transaction has locked, and returns its OID. If `check` is set, existing rows
-/// are verified unless the key is NOT VALID. [`propagate_foreign_key`] adds the key to partitions.
+/// are verified unless the key is NOT VALID. `propagate_foreign_key` adds the key to partitions.
 pub(crate) fn add_foreign_key(
     tx: Transaction<'_>,
     table: Oid,

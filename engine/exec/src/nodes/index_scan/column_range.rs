@@ -247,7 +247,7 @@ enum CoercedValue {
     /// The value already has the column's type.
     Unchanged,
     Value(Datum),
-    /// The values of the column's type that are nearest to the comparison value ([`cross_type_bounds`]). Searching for
+    /// The values of the column's type that are nearest to the comparison value. Searching for
     /// them may match more rows than the condition does.
     NearestValues(Vec<Datum>),
     /// The comparison is false for every value.

@@ -222,8 +222,8 @@ impl ModifyTableState {
         }
     }
 
-    /// Fetches and deforms the version to be changed. TOASTed values of the [`ModifyTable::unread`] columns are not
-    /// fetched.
+    /// Fetches and deforms the version to be changed. TOASTed values of the [`ModifyTable::is_column_unread`] columns
+    /// are not fetched.
     fn fetch_old_row(
         &self,
         x: &mut Exec<'_>,
