@@ -99,12 +99,13 @@ fn every_kind_of_storage_levels_off() {
                 server.log_tail()
             );
         }
-        let mut sizes = measure_cluster(&server);
-        if minutes <= SHORT_RUN_MINUTES {
-            sizes.retain(|name, _| !name.starts_with("directory ") || name.ends_with("meta"));
-        }
-        own.push(sizes);
+        own.push(measure_cluster(&server));
         reference.push(measure_relations(postgres.port));
+    }
+    print_samples("Redoubt", &own);
+    print_samples("PostgreSQL", &reference);
+    for sizes in own.iter_mut().filter(|_| minutes <= SHORT_RUN_MINUTES) {
+        sizes.retain(|name, _| !name.starts_with("directory ") || name.ends_with("meta"));
     }
     for report in &mut reports {
         run(report, "SELECT count(*) FROM pg_class");
@@ -221,6 +222,19 @@ fn size_in_third(samples: &[Sizes], third: usize, name: &str) -> u64 {
     let mut sizes = Vec::from_iter(of_third.iter().map(|sizes| sizes.get(name).copied().unwrap_or(0)));
     sizes.sort_unstable();
     sizes[sizes.len() / 2]
+}
+
+/// Prints every sample of each size that has changed, with a bar between the thirds.
+fn print_samples(server: &str, samples: &[Sizes]) {
+    println!("KiB in each sample, on {server}");
+    for name in samples.last().expect("there are samples").keys() {
+        let kib =
+            Vec::from_iter(samples.iter().map(|sizes| (sizes.get(name).unwrap_or(&0) >> 10).to_string()));
+        if kib.iter().any(|size| *size != kib[0]) {
+            let thirds = Vec::from_iter(kib.chunks(SAMPLES_PER_THIRD).map(|third| third.join(" ")));
+            println!("{name:<52} {}", thirds.join(" | "));
+        }
+    }
 }
 
 /// Prints the sizes that have changed, and describes those that break a rule.

@@ -25,6 +25,9 @@ const ENTRIES_PER_SCAN: usize = 256;
 const EXTENTS_PER_GC_STEP: u64 = 16;
 /// The maximum number of runs of free extents that one call to `punch_holes` returns to the file system.
 const MAX_HOLES_PUNCHED_PER_CALL: usize = 64;
+/// The number of surplus free extents that a busy store keeps. It would soon need again what a sweep or a vacuum has
+/// freed, so without them the size of a small file would swing by a large fraction.
+const SURPLUS_EXTENTS_KEPT_WHILE_BUSY: usize = 128;
 
 impl<D: PageDevice> PageStore<D> {
     /// Whether there is enough garbage to justify the writes of a sweep (a garbage collection pass). Normally the
@@ -87,12 +90,14 @@ impl<D: PageDevice> PageStore<D> {
         stepped
     }
 
-    /// Whether there are surplus free extents for [`PageStore::punch_holes`] to return to the file system.
-    pub fn has_surplus_free_extents(&self) -> bool {
+    /// Whether there are enough surplus free extents to justify [`PageStore::punch_holes`]. With `is_eager`, or on a
+    /// full disk, one is enough.
+    pub fn has_surplus_free_extents(&self, is_eager: bool) -> bool {
         self.release_retired_blobs();
+        let kept = if is_eager || self.file.is_disk_full.get() { 0 } else { SURPLUS_EXTENTS_KEPT_WHILE_BUSY };
         self.can_punch_holes.get()
             && !self.is_gc_pass_running()
-            && self.file.extents.borrow().surplus_free_extent_count() > 0
+            && self.file.extents.borrow().surplus_free_extent_count() > kept
     }
 
     /// Gives some of the surplus free extents back to the file system.
@@ -100,7 +105,7 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// When the device fails.
     pub async fn punch_holes(&self) -> Result<(), StoreError> {
-        for _ in (0..MAX_HOLES_PUNCHED_PER_CALL).take_while(|_| self.has_surplus_free_extents()) {
+        for _ in (0..MAX_HOLES_PUNCHED_PER_CALL).take_while(|_| self.has_surplus_free_extents(true)) {
             let Some(run) = self.file.extents.borrow_mut().take_surplus_extents() else { break };
             let [start, end] = [run.start, run.end].map(|at| at as u64 * self.extent_bytes());
             let len = end.min(self.file.device.len_bytes()) - start;

@@ -177,7 +177,7 @@ impl ExtentAllocator {
 
     /// Returns how many extents to allocate from the file system at a time.
     pub fn extents_per_allocation(&self) -> usize {
-        (self.used_count() / 8).clamp(4, MAX_EXTENTS_PER_FS_CALL)
+        (self.used_count() / 32).clamp(4, MAX_EXTENTS_PER_FS_CALL)
     }
 
     /// Returns up to `limit` extents to allocate from the file system next: those of the file's first hole, or else new

@@ -68,7 +68,7 @@ impl<S: Storage> Shard<S> {
             || self.next_segment_with_unused_pages().is_some()
             || self
                 .usable_stores()
-                .any(|(_, store)| store.has_surplus_free_extents() || self.needs_garbage_collection(&store))
+                .any(|(_, store)| self.needs_holes_punched(&store) || self.needs_garbage_collection(&store))
     }
 
     /// Performs one step of each kind of space reclamation.
@@ -83,7 +83,7 @@ impl<S: Storage> Shard<S> {
             while self.has_surplus_log_files() && self.log.remove_free_file().await? {}
         }
         for (slot, store) in self.usable_stores() {
-            if now.0 != before.0 {
+            if now.0 != before.0 && self.needs_holes_punched(&store) {
                 self.none_if_store_full_or_unusable(slot, store.punch_holes().await)?;
             }
             let mut is_due =
@@ -291,7 +291,15 @@ impl<S: Storage> Shard<S> {
     }
 
     fn needs_garbage_collection(&self, store: &PageStore<S::Pages>) -> bool {
-        store.needs_garbage_collection(self.handle.is_idle() || self.disk_space.is_low())
+        store.needs_garbage_collection(self.reclaims_eagerly())
+    }
+
+    fn needs_holes_punched(&self, store: &PageStore<S::Pages>) -> bool {
+        store.has_surplus_free_extents(self.reclaims_eagerly())
+    }
+
+    fn reclaims_eagerly(&self) -> bool {
+        self.handle.is_idle() || self.disk_space.is_low()
     }
 
     /// Runs a page store change that frees space. If the disk is full, retries it with the use of the reserved disk

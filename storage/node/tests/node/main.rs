@@ -1,6 +1,7 @@
 //! Tests of the on-disk state: logs and page stores that are written, crashed, damaged and read again, and whole
 //! shards.
 
+mod cleaner;
 mod control_state;
 mod held_groups;
 mod log_bytes;
