@@ -200,7 +200,7 @@ impl Session {
         let snapshot = self.create_slot(definition.clone())?;
         let (lsn, mut exported) = (format_lsn(snapshot.lsn().get()), Datum::Null);
         match action {
-            "use" => txn.adopt_snapshot(snapshot),
+            "use" => txn.adopt_snapshot(&snapshot),
             "export" => exported = Datum::text(txn.export_snapshot(snapshot, definition.database)?),
             _ => drop(snapshot),
         }

@@ -51,6 +51,7 @@ impl TxnManager {
             txns: self.inner.clone(),
             backend,
             database,
+            is_for_rows_only: false,
             lsn,
             durable_lsn: lsn,
             xmin,

@@ -109,7 +109,7 @@ impl Txn {
         };
         let temporary = found.temporary_commits.get(&self.backend().id()).cloned().unwrap_or_default();
         self.adopt_snapshot(
-            found
+            &found
                 .snapshot
                 .copy_for_backend(self.backend(), self.command(), temporary)
                 .with_conflict_tracking(serial),

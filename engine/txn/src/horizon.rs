@@ -27,11 +27,14 @@ pub struct HeldSnapshot {
     pub xmin: Xid,
     /// The database whose relations the snapshot may read, besides the shared catalogs.
     pub database: u32,
+    /// Whether the snapshot is never used to look relations up, so that it keeps no dropped storage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_for_rows_only: bool,
 }
 
 impl HeldSnapshot {
     pub(crate) fn new(lsn: Lsn, xmin: Xid, database: u32) -> Self {
-        Self { lsn: lsn.get(), xmin, database }
+        Self { lsn: lsn.get(), xmin, database, is_for_rows_only: false }
     }
 
     fn may_read(&self, database: u32) -> bool {
@@ -163,8 +166,8 @@ impl TxnManager {
     }
 
     /// Whether one of the snapshots in `open` may still find a relation of `database` in the catalogs, given the
-    /// transactions that created and dropped its storage. That takes a snapshot that sees the creation but not the
-    /// drop. `creator` is invalid if every snapshot sees it.
+    /// transactions that created and dropped its storage. That takes a statement's snapshot that sees the creation
+    /// but not the drop. `creator` is invalid if every snapshot sees it.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -184,8 +187,12 @@ impl TxnManager {
             Some(XidState::Committed(lsn)) => lsn,
             _ => Lsn::ZERO,
         };
-        let finds_it =
-            |held: &HeldSnapshot| held.may_read(database) && created_at.get() <= held.lsn && !sees_drop(held);
+        let finds_it = |held: &HeldSnapshot| {
+            !held.is_for_rows_only
+                && held.may_read(database)
+                && created_at.get() <= held.lsn
+                && !sees_drop(held)
+        };
         Ok(!sees_drop(&open.floor) || open.older.iter().any(finds_it))
     }
 

@@ -272,6 +272,7 @@ impl TxnManager {
                 txns,
                 backend: backend.clone(),
                 database,
+                is_for_rows_only: false,
                 lsn,
                 durable_lsn,
                 xmin,

@@ -28,6 +28,9 @@ pub struct Snapshot {
     command: CommandId,
     /// The serializable transaction whose reads through this snapshot are tracked.
     pub(crate) serializable_txn: Option<Arc<SerializableTxn>>,
+    /// If `shared` is for rows only, a snapshot from the start of the statement. It keeps the storage that the statement
+    /// has found in the catalogs.
+    _storage_keeper: Option<Arc<SnapshotData>>,
 }
 
 pub(crate) struct SnapshotData {
@@ -35,6 +38,8 @@ pub(crate) struct SnapshotData {
     pub(crate) backend: Arc<Backend>,
     /// The database in which the snapshot keeps row versions.
     pub(crate) database: u32,
+    /// See [`HeldSnapshot::is_for_rows_only`].
+    pub(crate) is_for_rows_only: bool,
     pub(crate) lsn: Lsn,
     /// The volume durable LSN (VDL) when the snapshot was taken. The snapshot's `lsn` is higher only if it includes
     /// commits that the connection depends on and that were not durable yet.
@@ -84,7 +89,19 @@ impl Default for VisibilityCache {
 
 impl Snapshot {
     pub(crate) fn new(shared: SnapshotData, command: CommandId) -> Self {
-        Self { shared: Arc::new(shared), command, serializable_txn: None }
+        Self { shared: Arc::new(shared), command, serializable_txn: None, _storage_keeper: None }
+    }
+
+    /// Returns a transaction's snapshot for one of its statements. `current` must have been taken for that statement.
+    pub(crate) fn for_statement(self, current: Snapshot) -> Self {
+        Self { command: current.command, _storage_keeper: Some(current.shared), ..self }
+    }
+
+    /// Copies the snapshot to be a transaction's. Each statement reads the latest catalogs, so the copy keeps no dropped
+    /// storage.
+    pub(crate) fn copy_for_transaction(&self) -> Self {
+        self.copy_for_backend(&self.shared.backend, self.command, self.shared.temporary_commits.clone())
+            .with_conflict_tracking(self.serializable_txn.clone())
     }
 
     pub(crate) fn with_conflict_tracking(self, serializable_txn: Option<Arc<SerializableTxn>>) -> Self {
@@ -123,8 +140,8 @@ impl Snapshot {
         Self { command, ..self.clone() }
     }
 
-    /// Copies the snapshot for another backend. `temporary_commits` lists that backend's commits that changed only
-    /// temporary tables, which the copy sees too.
+    /// Copies the snapshot, for rows only, to a backend. `temporary_commits` lists that backend's commits that changed
+    /// only temporary tables, which the copy sees too.
     pub(crate) fn copy_for_backend(
         &self,
         backend: &Arc<Backend>,
@@ -132,23 +149,20 @@ impl Snapshot {
         temporary_commits: CommitLsns,
     ) -> Self {
         let SnapshotData { database, lsn, durable_lsn, xmin, xmax, .. } = *self.shared;
-        backend.lock_snapshots_for_add().push(HeldSnapshot::new(lsn, xmin, database));
-        let (txns, directory) = (self.shared.txns.clone(), self.shared.xid_chunk_directory.clone());
-        let backend = backend.clone();
-        Self::new(
-            SnapshotData {
-                txns,
-                backend,
-                database,
-                lsn,
-                durable_lsn,
-                xmin,
-                xmax,
-                xid_chunk_directory: directory,
-                temporary_commits,
-            },
-            command,
-        )
+        let copy = SnapshotData {
+            txns: self.shared.txns.clone(),
+            backend: backend.clone(),
+            database,
+            is_for_rows_only: true,
+            lsn,
+            durable_lsn,
+            xmin,
+            xmax,
+            xid_chunk_directory: self.shared.xid_chunk_directory.clone(),
+            temporary_commits,
+        };
+        backend.lock_snapshots_for_add().push(copy.held());
+        Self::new(copy, command)
     }
 
     /// Whether the snapshot may see commits above [`Snapshot::lsn`] that changed only temporary tables.
@@ -328,10 +342,18 @@ fn special_xid_visibility(xid: Xid) -> XidVisibility {
     if xid.is_valid() { XidVisibility::Committed } else { XidVisibility::Invisible }
 }
 
+impl SnapshotData {
+    /// Returns the snapshot's entry in its backend's list.
+    fn held(&self) -> HeldSnapshot {
+        let is_for_rows_only = self.is_for_rows_only;
+        HeldSnapshot { is_for_rows_only, ..HeldSnapshot::new(self.lsn, self.xmin, self.database) }
+    }
+}
+
 impl Drop for SnapshotData {
     fn drop(&mut self) {
         let mut kept = self.backend.snapshots.lock();
-        let own = HeldSnapshot::new(self.lsn, self.xmin, self.database);
+        let own = self.held();
         let place =
             kept.iter().position(|&kept| kept == own).expect("a snapshot is registered until it goes");
         kept.swap_remove(place);

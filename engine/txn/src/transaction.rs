@@ -313,14 +313,15 @@ impl Txn {
             self.has_taken_snapshot.store(true, Ordering::Relaxed);
             return self.txns.take_non_durable_snapshot(&self.backend, command);
         }
-        if let Some(snapshot) = &self.state.lock().snapshot {
-            return Ok(snapshot.with_command(command));
+        let adopted = self.state.lock().snapshot.clone();
+        if let Some(snapshot) = adopted {
+            return Ok(snapshot.for_statement(self.txns.snapshot_without_waiting(&self.backend, command)));
         }
         let snapshot = match self.isolation() {
             Isolation::Serializable => self.serializable_snapshot(self.serializable_options())?,
             _ => self.txns.take_snapshot(&self.backend, command)?,
         };
-        self.adopt_snapshot(snapshot.clone());
+        self.adopt_snapshot(&snapshot);
         Ok(snapshot)
     }
 
@@ -337,7 +338,8 @@ impl Txn {
     }
 
     /// Makes `snapshot` the transaction's snapshot (`SET TRANSACTION SNAPSHOT`, parallel workers).
-    pub fn adopt_snapshot(&self, snapshot: Snapshot) {
+    pub fn adopt_snapshot(&self, snapshot: &Snapshot) {
+        let snapshot = snapshot.copy_for_transaction();
         let mut state = self.state.lock();
         if let Some(serial) = &snapshot.serializable_txn {
             state.xids.iter().for_each(|&xid| self.txns.inner.conflict_graph.lock().add_xid(serial, xid));
