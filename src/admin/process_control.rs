@@ -22,8 +22,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Stops all processes of a data directory, including those started by hand, one kind at a time. Each kind needs the
 /// later kinds until it exits, so `waits` = false skips only the wait for the last kind.
 pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
-    let (mut processes, begun) = (find_processes(dir)?, Instant::now());
+    let is_multi_machine = matches!(Topology::detect(dir), Ok(Topology::MultiMachine(_)));
+    let found = find_processes(dir).inspect_err(|_| {
+        if !is_multi_machine && !process_discovery::is_running(dir) {
+            warn_if_writer_died(dir);
+        }
+    });
+    let (mut processes, begun) = (found?, Instant::now());
     let earlier_gap = archiving::unarchived_stop_time(dir);
+    if is_multi_machine && archiving::has_unfinished_archiver(dir) && has_remote_writer(dir) {
+        archiving::mark_archiver_finished(dir);
+    }
     mark_writer_as_supervised(dir, &mut processes);
     if is_immediate {
         processes.iter().try_for_each(|process| process.signal(Signal::KILL))?;
@@ -50,14 +59,30 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
     }
     // On several machines, a writer elsewhere may have closed a gap that an earlier stop left.
     let gap = archiving::unarchived_stop_time(dir);
-    let is_stale = gap == earlier_gap && matches!(Topology::detect(dir), Ok(Topology::MultiMachine(_)));
+    let is_stale = gap == earlier_gap && is_multi_machine;
     if waits && gap.is_some() && !is_stale {
         tracing::warn!(
             "the last commits could not be archived, and a restore would lack them; see the server's log. \
              The next writer archives them"
         );
+    } else if waits {
+        warn_if_writer_died(dir);
     }
     Ok(())
+}
+
+/// Warns if the last writer of a directory in which nothing runs has not finished archiving.
+fn warn_if_writer_died(dir: &Path) {
+    if archiving::has_unfinished_archiver(dir) {
+        tracing::warn!(
+            "the writer did not stop cleanly, so a restore may lack its last commits. The next writer archives them"
+        );
+    }
+}
+
+fn has_remote_writer(dir: &Path) -> bool {
+    let status = DataDirectory::read(dir).and_then(|directory| Status::query_with_remote_writer(&directory));
+    status.is_ok_and(|status| status.remote_writer.is_some())
 }
 
 /// If the writer is an instance that was started by hand, marks it as supervised so that `redoubt start` stops it.

@@ -3,6 +3,7 @@
 use crate::backup::restore_test::RestoreTester;
 use crate::backup::{location, restore};
 use crate::datadir::requests::{self, RequestConnection};
+use crate::datadir::topology::Topology;
 use crate::datadir::{config, directory, settings};
 use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
@@ -33,6 +34,8 @@ pub(crate) const ARCHIVED_CONFIG_FILES: [&str; 4] =
 pub(crate) const ENGINE_CLOCK_ZERO: Time = Time(946_684_800_000_000);
 /// The marker file left by a writer that stopped before everything was archived. It contains the volume's last LSN.
 pub(crate) const UNARCHIVED_LOG_MARKER_FILE: &str = "archive_behind";
+/// A file that exists from the start of a writer's archiver until its orderly end. A writer that dies leaves it behind.
+const ARCHIVING_MARKER_FILE: &str = "archive_open";
 /// The delay after which a paused cluster whose archive is behind starts a writer to retry archiving.
 const ARCHIVING_RESUME_DELAY: Duration = Duration::from_secs(15);
 /// The socket on which commands reach the archiver, whichever process is the writer.
@@ -143,6 +146,17 @@ pub(crate) fn unarchived_stop_time(directory: &Path) -> Option<SystemTime> {
     fs::metadata(directory.join(UNARCHIVED_LOG_MARKER_FILE)).ok()?.modified().ok()
 }
 
+/// Returns whether a writer in this directory has begun to archive and has not finished. If none runs, the last one has
+/// died, and the archive may lack its last commits.
+pub(crate) fn has_unfinished_archiver(directory: &Path) -> bool {
+    directory.join(ARCHIVING_MARKER_FILE).exists()
+}
+
+/// Records that this directory's writer has finished archiving, or that another writer does it now.
+pub(crate) fn mark_archiver_finished(directory: &Path) {
+    let _absent = fs::remove_file(directory.join(ARCHIVING_MARKER_FILE));
+}
+
 /// Returns a warning, with the reason, if the archive of `place` is known to be missing some of its cluster's commits.
 pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<String> {
     let last = fs::read_to_string(Path::new(place).join(UNARCHIVED_LOG_MARKER_FILE))
@@ -191,8 +205,12 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     }
     let Some(location) = location else {
         let _absent = fs::remove_file(directory.join(UNARCHIVED_LOG_MARKER_FILE));
+        mark_archiver_finished(directory);
         return Ok(());
     };
+    if let Err(error) = fs::File::create(directory.join(ARCHIVING_MARKER_FILE)) {
+        tracing::warn!(%error, "could not create \"{ARCHIVING_MARKER_FILE}\"");
+    }
     if !(settings.text(Parameter::ArchiveCommand).is_empty()
         && settings.text(Parameter::ArchiveLibrary).is_empty())
     {
@@ -246,6 +264,10 @@ pub(crate) fn stop_archiver(stop: StopReason) {
     };
     let RunningArchiver { archiver, volume, directory, .. } = &*running;
     let (is_done, status, last) = (archiver.stop(stop), archiver.progress(), PgLsn(volume.vdl()));
+    // On one machine the next writer shares the marker, which must stay if that writer fails to start.
+    if stop != StopReason::Handover || matches!(Topology::detect(directory), Ok(Topology::MultiMachine(_))) {
+        mark_archiver_finished(directory);
+    }
     if stop == StopReason::Handover {
         return;
     }

@@ -283,6 +283,19 @@ fn stop_warns_of_commits_that_are_not_archived() {
 }
 
 #[test]
+fn stop_warns_if_the_writer_did_not_finish_archiving() {
+    let (shell, warning) = (Shell::new(), "a restore may lack its last commits");
+    let options = "--copies=1 -carchive_mode=on";
+    shell.start("data", options).kill();
+    assert!(shell.run("redoubt stop").1.contains(warning));
+    let _server = shell.start("data", options);
+    shell.check("redoubt stop --mode immediate", 0, warning);
+    let _server = shell.start("data", options);
+    assert_eq!(shell.check("redoubt backup >/dev/null && redoubt stop", 0, ""), "server stopped\n");
+    assert!(!shell.run("redoubt stop").1.contains(warning));
+}
+
+#[test]
 fn restart_applies_settings_to_an_embedded_server() {
     let shell = Shell::new();
     let server = shell.start("data", "--copies=1 -cshared_preload_libraries=pg_stat_statements");
