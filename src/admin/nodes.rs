@@ -3,13 +3,14 @@
 use crate::datadir::endpoints;
 use crate::datadir::joining::Machine;
 use crate::datadir::members::NodeEntry;
-use crate::datadir::registry::Registry;
+use crate::datadir::registry::{Location, Registry};
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
 use redoubt_client::{MirroredMetadata, SegmentPlacement};
 use redoubt_protocol::NodeId;
+use redoubt_session::cluster::Member;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -50,16 +51,28 @@ impl RegisteredMember {
     }
 }
 
-/// Returns the zone of each machine that has storage nodes, or `None` for a machine whose nodes are in several zones.
-pub(crate) fn zones_by_address(machine: &Machine) -> Result<BTreeMap<IpAddr, Option<char>>> {
+/// Gives each instance the zone of the storage nodes that share its address, or else its machine's name, or else its
+/// zone's name. It gets none if those nodes are in several zones.
+pub(crate) fn fill_in_zones(machine: &Machine, instances: &mut [Member]) -> Result<()> {
     let store = machine.connect()?;
-    let mut zones = BTreeMap::new();
-    for node in Registry::read(&store)?.nodes {
-        if let Some(address) = endpoints::read_node_ip(&store, node.node_id())? {
-            zones.entry(address).or_insert(Some(node.zone)).take_if(|known| *known != node.zone);
-        }
+    let registry = Registry::read(&store)?;
+    let places = |is_node, id, address: Option<IpAddr>| {
+        let Location { machine_name, zone_name } = registry.member_location(is_node, id);
+        [address.map(|address| address.to_string()), machine_name, zone_name]
+    };
+    let mut nodes = Vec::new();
+    for node in &registry.nodes {
+        nodes.push((node.zone, places(true, node.id, endpoints::read_node_ip(&store, node.node_id())?)));
     }
-    Ok(zones)
+    for instance in instances {
+        instance.zone =
+            places(false, instance.id, instance.address).iter().enumerate().find_map(|(at, own)| {
+                let near = nodes.iter().filter(|(_, places)| own.is_some() && places[at] == *own);
+                let zones = BTreeSet::from_iter(near.map(|(zone, _)| *zone));
+                zones.first().copied().filter(|_| zones.len() == 1)
+            });
+    }
+    Ok(())
 }
 
 pub(crate) struct NodeRow {

@@ -117,11 +117,11 @@ impl Status {
                 .inspect_err(|error| tracing::warn!(%error, "could not list the members"))
                 .ok()
         });
-        if let Some(machine) = topology.machine().filter(|_| members.is_some()) {
-            let zones = super::nodes::zones_by_address(machine).unwrap_or_default();
-            for instance in self.instances.iter_mut().flatten() {
-                instance.zone = instance.address.and_then(|address| *zones.get(&address)?);
-            }
+        if let Some(machine) = topology.machine().filter(|_| members.is_some())
+            && let Some(instances) = &mut self.instances
+            && let Err(error) = super::nodes::fill_in_zones(machine, instances)
+        {
+            tracing::warn!(%error, "could not find the instances' zones");
         }
         Self { members, ..self }
     }

@@ -9,7 +9,7 @@ use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::join_token::{EncryptedCaKey, JoinToken};
 use crate::datadir::members::NodeEntry;
 use crate::datadir::metadata::{self, ClusterStore, LOCAL_COPY_FOLDER};
-use crate::datadir::registry::{Certificate, Registry, ZONES};
+use crate::datadir::registry::{Certificate, Location, Registry, ZONES};
 use crate::datadir::shared_config;
 use crate::error::{Context, Error, Result};
 use redoubt_client::{MetadataStore, MirroredMetadata};
@@ -90,6 +90,22 @@ impl Machine {
         Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
     }
 
+    /// Records where the member runs, if its environment says so. Only the status needs that, so a failure is not fatal.
+    fn record_location(&self) {
+        let location = Location::from_environment();
+        if location.is_unknown() {
+            return;
+        }
+        let record = |registry: &mut Registry| {
+            let is_own = |listed: &&mut Certificate| (listed.is_node, listed.id) == (self.is_node, self.id);
+            registry.certificates.iter_mut().filter(is_own).for_each(|own| own.location = location.clone());
+            Ok(())
+        };
+        if let Err(error) = self.connect().and_then(|store| Registry::update(&store, record)) {
+            tracing::warn!(%error, "could not record this member's machine and zone");
+        }
+    }
+
     /// Updates the member's address at startup, since the member may have restarted at another address with the same
     /// disk.
     fn refresh_address(self, advertise: Option<&str>) -> Result<Self> {
@@ -159,6 +175,7 @@ impl Machine {
             is_node,
             id,
             name: std::env::var("REDOUBT_MEMBER_NAME").ok(),
+            location: Location::from_environment(),
             fingerprint: identity.fingerprint(),
             authority_key,
         });
@@ -210,7 +227,9 @@ impl JoinOptions {
                 if is_node { "node" } else { "start" }
             )
             .into()),
-            Some(machine) => machine.refresh_address(self.advertise.as_deref()).map(Some),
+            Some(machine) => {
+                machine.refresh_address(self.advertise.as_deref()).inspect(Machine::record_location).map(Some)
+            }
             None if self.advertise.is_some() => {
                 Err("--advertise needs --join, or a directory that has joined".into())
             }

@@ -52,9 +52,32 @@ pub(super) struct Certificate {
     /// The value of `REDOUBT_MEMBER_NAME` when the member joined. A member that replaces a lost one has the same name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) name: Option<String>,
+    /// Where the member last started.
+    #[serde(default, skip_serializing_if = "Location::is_unknown")]
+    pub(super) location: Location,
     pub(super) fingerprint: String,
     /// The CA key, encrypted for this member so that it can issue tokens.
     pub(super) authority_key: Option<EncryptedCaKey>,
+}
+
+/// The names that a member's platform gives its machine and its zone. Containers need them, because their addresses do
+/// not tell which of them share a machine.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Location {
+    pub(crate) machine_name: Option<String>,
+    pub(crate) zone_name: Option<String>,
+}
+
+impl Location {
+    pub(super) fn from_environment() -> Self {
+        let read = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+        Self { machine_name: read("REDOUBT_MACHINE_NAME"), zone_name: read("REDOUBT_ZONE_NAME") }
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl Registry {
@@ -95,7 +118,15 @@ impl Registry {
     }
 
     pub(crate) fn member_name(&self, is_node: bool, id: u16) -> Option<String> {
-        self.certificates.iter().find(|listed| (listed.is_node, listed.id) == (is_node, id))?.name.clone()
+        self.certificate(is_node, id)?.name.clone()
+    }
+
+    pub(crate) fn member_location(&self, is_node: bool, id: u16) -> Location {
+        self.certificate(is_node, id).map(|listed| listed.location.clone()).unwrap_or_default()
+    }
+
+    fn certificate(&self, is_node: bool, id: u16) -> Option<&Certificate> {
+        self.certificates.iter().find(|listed| (listed.is_node, listed.id) == (is_node, id))
     }
 
     /// Returns the fingerprints of all members' certificates.

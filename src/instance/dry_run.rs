@@ -63,7 +63,6 @@ pub(crate) fn check_node(dir: &Path, arguments: &[String]) -> Result<()> {
     let settings = settings::load_for_node(dir, arguments)?;
     settings::shard_options(&settings)?;
     settings::choose_io_method(&settings)?;
-    metrics::node::address(&settings, 0)?;
     encryption::cipher_of(dir).map(drop)
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let (device, member) = (settings::choose_io_method(&settings)?, MemberName::Node(entry.node_id()));
     // On one machine all members read the same setting, and the nodes' ports follow those of the instances.
     let port_offset = if cluster.machine.is_some() { 0 } else { id.saturating_add(MAX_INSTANCES - 1) };
-    let metrics_address = metrics::node::address(&settings, port_offset)?;
+    let metrics_address = metrics::node::address(&settings, port_offset);
     let home = cluster.member_dir(member);
     let _lock = MemberLock::acquire_exclusive(&home, member)?;
     // During a rolling upgrade, older members still read the shared directory. The supervisor is replaced last, and

@@ -193,7 +193,12 @@ impl Manifests<'_> {
 
     fn member_pod(&self, kind: MemberKind, command: &[&str]) -> PodSpec {
         let mut member = self.base_pod(kind, &[&["redoubt"], command, &["--advertise=$(POD_IP)"]].concat());
-        for (name, path) in [("POD_IP", "status.podIP"), ("REDOUBT_MEMBER_NAME", "metadata.name")] {
+        for (name, path) in [
+            ("POD_IP", "status.podIP"),
+            ("REDOUBT_MEMBER_NAME", "metadata.name"),
+            ("REDOUBT_MACHINE_NAME", "spec.nodeName"),
+            ("REDOUBT_ZONE_NAME", "metadata.labels['topology.kubernetes.io/zone']"),
+        ] {
             member.add_env_var(name, json!({ "valueFrom": { "fieldRef": { "fieldPath": path } } }));
         }
         for (name, value) in [

@@ -12,9 +12,12 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 
 /// Returns the address at which a node serves its metrics, or `None` if it serves none.
-pub(crate) fn address(settings: &Settings, port_offset: u16) -> Result<Option<SocketAddr>> {
-    let text = settings.text(Parameter::MetricsAddress);
-    (!text.is_empty()).then(|| parse_address(text, port_offset)).transpose()
+pub(crate) fn address(settings: &Settings, port_offset: u16) -> Option<SocketAddr> {
+    let text = Some(settings.text(Parameter::MetricsAddress)).filter(|text| !text.is_empty())?;
+    // A mistake in this setting must not cost the volume a copy.
+    parse_address(text, port_offset)
+        .inspect_err(|error| tracing::warn!(%error, "this storage node serves no metrics"))
+        .ok()
 }
 
 /// Serves a node's metrics until the process ends. `directory` holds the node's files.

@@ -94,3 +94,36 @@ fn a_node_with_its_own_directory_serves_metrics_at_the_given_port() {
     site.start("n2");
     assert!(site.read_log("n2").contains("this storage node serves no metrics"));
 }
+
+#[test]
+fn a_malformed_metrics_address_does_not_stop_a_node() {
+    let mut site = new_cluster();
+    site.extra_arguments = "-credoubt.metrics_address=9187".into();
+    site.start("n1");
+    assert!(site.read_log("n1").contains("is not an address with a port"));
+}
+
+#[test]
+fn an_instance_is_in_the_zone_of_the_nodes_with_its_machine_or_zone_name() {
+    let mut site = new_cluster();
+    site.start("n1");
+    site.environment.insert("REDOUBT_MACHINE_NAME", "first".into());
+    site.environment.insert("REDOUBT_ZONE_NAME", "north".into());
+    site.kill("n1");
+    site.start("n1");
+    site.extra_arguments = "--advertise=127.0.0.2".into();
+    for (machine, zone, shown) in
+        [("first", "", json!("a")), ("other", "south", Value::Null), ("other", "north", json!("a"))]
+    {
+        site.environment.insert("REDOUBT_MACHINE_NAME", machine.into());
+        site.environment.insert("REDOUBT_ZONE_NAME", zone.into());
+        site.start("i1");
+        wait(zone, || {
+            let status = site.run("ctl status --json -D i1").ok().and_then(|text| text.parse::<Value>().ok());
+            status.is_some_and(|status| {
+                status["instances"][0]["id"] == 1 && status["instances"][0]["zone"] == shown
+            })
+        });
+        site.kill("i1");
+    }
+}
