@@ -16,7 +16,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often the writer looks for sessions that belong on a reader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,7 +26,6 @@ const REPLAY_TIMEOUT: Duration = Duration::from_millis(500);
 const OFFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a reader waits for a session that it has accepted, before it answers the next offer.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
-const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 struct RouterCourier(Arc<InstanceState>);
 
@@ -104,9 +103,8 @@ pub(super) fn answer_offer(state: &InstanceState, mut socket: UnixStream) -> Res
     };
     socket.write_all(&stream::encode(&refusal, &[]))?;
     // The next answer has to count this session against the limits on connections.
-    let begun = Instant::now();
-    while refusal.is_none() && !instance.has_session(pid) && begun.elapsed() < ARRIVAL_TIMEOUT {
-        std::thread::park_timeout(ARRIVAL_POLL_INTERVAL);
+    if refusal.is_none() {
+        instance.wait_for_session(pid, ARRIVAL_TIMEOUT);
     }
     Ok(())
 }

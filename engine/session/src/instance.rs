@@ -59,6 +59,8 @@ pub struct Instance {
     cluster: std::sync::OnceLock<Arc<dyn crate::cluster::Cluster>>,
     settings: RwLock<Arc<Settings>>,
     sessions: Mutex<FxHashMap<i32, RegisteredSession>>,
+    /// Signaled when a session is added to the registry.
+    session_started: Condvar,
     /// Signaled when a session is removed from the registry.
     session_ended: Condvar,
     on_session_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -183,6 +185,7 @@ impl Instance {
             cluster: std::sync::OnceLock::new(),
             settings: RwLock::new(Arc::new(settings)),
             sessions: Mutex::default(),
+            session_started: Condvar::new(),
             session_ended: Condvar::new(),
             on_session_end: OnceLock::new(),
             next_process_id: AtomicU32::new(1),
@@ -524,6 +527,7 @@ impl Instance {
             activity: activity.clone(),
         };
         sessions.insert(process_id, registered);
+        self.session_started.notify_all();
         Ok(SessionRegistration { instance: self.clone(), process_id, secret, handle, activity, waker })
     }
 }

@@ -38,9 +38,10 @@ impl Instance {
             .store((random % u64::from(super::SESSION_PROCESS_ID_LIMIT)) as u32, Ordering::Relaxed);
     }
 
-    /// Whether a session has this process ID.
-    pub fn has_session(&self, process_id: i32) -> bool {
-        self.sessions.lock().contains_key(&process_id)
+    /// Waits until a session has this process ID, or `limit` has passed.
+    pub fn wait_for_session(&self, process_id: i32, limit: std::time::Duration) {
+        let mut sessions = self.sessions.lock();
+        self.session_started.wait_while_for(&mut sessions, |all| !all.contains_key(&process_id), limit);
     }
 
     /// Returns the process IDs of the sessions that have been told to terminate.
