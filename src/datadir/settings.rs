@@ -268,6 +268,16 @@ pub(crate) fn warn_about_unknown_settings(settings: &Settings) {
     }
 }
 
+pub(crate) fn warn_about_reserved_connections(settings: &Settings) {
+    if settings.has_too_many_reserved_connections() {
+        let reserved: i64 = settings.reserved_connection_counts().iter().sum();
+        tracing::warn!(
+            "the reserved connections must be fewer than max_connections, so only {reserved} are reserved; \
+             raise max_connections or lower superuser_reserved_connections"
+        );
+    }
+}
+
 /// Describes the current configuration files line by line. An unreadable file is treated as empty.
 pub(crate) fn describe_configuration_files(directory: &Path, ident_file: &str) -> ConfigurationFiles {
     let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();

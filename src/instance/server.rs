@@ -103,6 +103,7 @@ impl BoundServer {
         let (mut settings, rules) = settings::load(start, found)?;
         settings.set_internal(Parameter::InstanceName, name);
         settings::warn_about_unknown_settings(&settings);
+        settings::warn_about_reserved_connections(&settings);
         dry_run::record_ports_in_use(&settings);
         if name.is_empty() {
             settings::check_autoscaling_disabled(&settings)?;

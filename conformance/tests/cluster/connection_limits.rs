@@ -64,6 +64,22 @@ fn reserved_connections_and_the_console_remain_when_all_others_are_taken() {
 }
 
 #[test]
+fn reserved_connections_leave_one_for_ordinary_roles() {
+    for version in ["--postgres-version=15", "--postgres-version=18"] {
+        let dir = scratch_dir("few-connections").join("data");
+        let server = Server::start_with(&dir, unused_port(), &["--copies=1", "-cmax_connections=3", version]);
+        server.psql("CREATE USER app");
+        let mut sessions = Vec::new();
+        wait("an ordinary role connects", || {
+            sessions.extend(log_in(server.port, "app"));
+            !sessions.is_empty()
+        });
+        assert!(log_in(server.port, "app").is_err_and(|error| error.starts_with("53300")));
+        assert!(Server::read_log(&dir).contains("only 2 are reserved"));
+    }
+}
+
+#[test]
 fn a_switchover_ignores_the_limits_and_a_return_to_a_reader_respects_them() {
     let cluster = Cluster::start_with(1, |_| ["--copies=1", "-cmax_connections=8"].map(String::from).into());
     let port = cluster.server.port;

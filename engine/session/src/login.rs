@@ -145,7 +145,7 @@ pub(crate) fn look_up_login(
 fn check_reserved_connections(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
     const ROLE_PG_USE_RESERVED_CONNECTIONS: Oid = 4550;
     let Some(free) = instance.free_connection_count(txn.backend().pid()) else { return Ok(()) };
-    let for_superusers = instance.settings().int(Parameter::SuperuserReservedConnections);
+    let [for_superusers, for_members] = instance.settings().reserved_connection_counts();
     if !Parameter::ReservedConnections.exists() {
         let message = "remaining connection slots are reserved for non-replication superuser connections";
         return if free < for_superusers {
@@ -154,7 +154,6 @@ fn check_reserved_connections(instance: &Instance, txn: &Txn, role: Oid) -> PgRe
             Ok(())
         };
     }
-    let for_members = instance.settings().int(Parameter::ReservedConnections);
     let needed = if free < for_superusers {
         "the SUPERUSER attribute"
     } else if free < for_superusers + for_members

@@ -6,6 +6,7 @@
 
 mod calls;
 mod checks;
+mod connections;
 pub mod datestyle;
 mod definition;
 mod derived;
