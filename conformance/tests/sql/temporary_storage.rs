@@ -33,6 +33,19 @@ fn file_megabytes(server: &Server) -> u64 {
 }
 
 #[test]
+fn temp_buffers_enlarges_the_pool_within_the_memory_limit_of_statements() {
+    for (settings, has_file) in [
+        ("SET temp_buffers = '32MB'", false),
+        ("SET temp_buffers = '32MB'; SET redoubt.statement_memory = '4MB'", true),
+    ] {
+        let server = start("temporary-buffers");
+        let mut session = PsqlSession::start(&server);
+        query(&mut session, &format!("{settings}; {CREATE_LARGE_SQL}"));
+        assert_eq!(file_megabytes(&server) > 0, has_file, "{settings}");
+    }
+}
+
+#[test]
 fn rows_and_index_entries_write_no_redo() {
     let server = start("temporary-redo");
     let mut session = PsqlSession::start(&server);

@@ -7,16 +7,18 @@
 //! (`Instance::drop_orphaned_temporary_objects`).
 
 use crate::scope::StatementScope;
+use crate::settings::{Parameter, SettingSource};
 use crate::transaction::Transaction;
+use redoubt_access::Engine;
 use redoubt_buffer::{Fork, RelKey};
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgNamespace;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_page::Lsn;
+use redoubt_page::{Lsn, PAGE_BYTES};
 use redoubt_sql::tree::OnCommit;
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -37,6 +39,19 @@ pub struct TemporaryState {
     schema_number_and_name: RefCell<Option<(u32, Arc<str>)>>,
     /// The ON COMMIT action of each table, in creation order. Entries of dropped tables are removed at the next commit.
     pub on_commit_actions: RefCell<Vec<(Oid, OnCommit)>>,
+    pool_request: OnceCell<PoolRequest>,
+}
+
+/// A session's request for a larger pool of temporary relations. It is withdrawn when the session ends.
+struct PoolRequest {
+    engine: Arc<Engine>,
+    key: u32,
+}
+
+impl Drop for PoolRequest {
+    fn drop(&mut self) {
+        self.engine.space().request_temporary_pool_pages(self.key, None);
+    }
 }
 
 impl TempSchemaNumberAllocator {
@@ -66,7 +81,7 @@ impl TemporaryState {
 
     /// Fails if the session has a temporary schema, because temporary objects cannot move to another instance.
     pub(crate) fn check_session_may_move(&self) -> Result<(), &'static str> {
-        let TemporaryState { schema_number_and_name, on_commit_actions: _ } = self;
+        let TemporaryState { schema_number_and_name, on_commit_actions: _, pool_request: _ } = self;
         if schema_number_and_name.borrow().is_some() { Err("temporary objects") } else { Ok(()) }
     }
 
@@ -86,6 +101,7 @@ impl Transaction<'_> {
     pub fn get_or_create_temp_schema(self, scope: &StatementScope<'_>) -> PgResult<Oid> {
         self.check_may_create_temp_objects(scope)?;
         self.txn().mark_used_temp_objects();
+        self.apply_temp_buffers();
         let name = match self.state.temporary_objects.schema_name() {
             Some(name) => name,
             None => {
@@ -100,6 +116,25 @@ impl Transaction<'_> {
             Some(row) => Ok(row.oid),
             None => ddl.create_schema(&name, SCHEMA_OWNER, true),
         }
+    }
+
+    /// Enlarges the pool of temporary relations to `temp_buffers`, if that has been set. Any role may set it, so it
+    /// counts only up to `redoubt.statement_memory`.
+    fn apply_temp_buffers(self) {
+        let (_, _, source) = self.settings.borrow().pg_settings_values(Parameter::TempBuffers);
+        let request = &self.state.temporary_objects.pool_request;
+        if source == SettingSource::Default && request.get().is_none() {
+            return;
+        }
+        let most = self.settings.int(Parameter::StatementMemory) as usize / (PAGE_BYTES / 1024);
+        let pages = (self.settings.int(Parameter::TempBuffers) as usize).min(most);
+        let PoolRequest { engine, key } = request.get_or_init(|| PoolRequest {
+            engine: self.session_info.shared.engine.clone(),
+            key: self.session_info.backend.pid().cast_unsigned(),
+        });
+        engine
+            .space()
+            .request_temporary_pool_pages(*key, (source != SettingSource::Default).then_some(pages));
     }
 
     /// Allocates a number whose schema is empty or does not exist. A schema with leftovers, as in a copy of a database,

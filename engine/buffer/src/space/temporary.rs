@@ -3,7 +3,7 @@
 //! They have a pool and a directory of their own. Their lengths and extents are known only in memory, so creating,
 //! dropping and freeing one changes no page, and works even when the disk is full.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -41,6 +41,8 @@ pub(super) struct TemporarySpace {
     volume: Arc<TemporaryVolume>,
     /// The limit on the pool's size that follows from the memory limit.
     max_pool_pages: AtomicUsize,
+    /// The sizes of the pool that sessions have asked for, by their keys. Locked while the pool is resized.
+    requested_pool_pages: Mutex<BTreeMap<u32, usize>>,
     pub(super) directory: RwLock<Directory>,
     extents: Mutex<FreeExtents>,
 }
@@ -77,6 +79,7 @@ impl TemporarySpace {
             pool,
             volume,
             max_pool_pages: AtomicUsize::new(usize::MAX),
+            requested_pool_pages: Mutex::default(),
             directory: RwLock::default(),
             extents: Mutex::new(extents),
         }
@@ -185,11 +188,26 @@ impl Space {
         self.resize_temporary_pool();
     }
 
-    /// Adapts the pool of temporary relations to the size of the volume's pool.
+    /// Asks for a pool of temporary relations with at least `pages` pages, as far as the memory limit allows. This
+    /// replaces the earlier request with the same key, and `None` withdraws it.
+    pub fn request_temporary_pool_pages(&self, key: u32, pages: Option<usize>) {
+        let mut requested = self.temporary.requested_pool_pages.lock();
+        let earlier = match pages {
+            Some(pages) => without_memory_accounting(|| requested.insert(key, pages)),
+            None => without_memory_accounting(|| requested.remove(&key)),
+        };
+        drop(requested);
+        if earlier != pages {
+            self.resize_temporary_pool();
+        }
+    }
+
+    /// Adapts the pool of temporary relations to the size of the volume's pool, and to the largest request.
     pub fn resize_temporary_pool(&self) {
-        let TemporarySpace { pool, volume, max_pool_pages, .. } = &self.temporary;
-        let pages = (self.pool.capacity_pages() / POOL_DIVISOR).min(max_pool_pages.load(Ordering::Relaxed));
-        let pages = pages.max(MIN_POOL_PAGES);
+        let TemporarySpace { pool, volume, max_pool_pages, requested_pool_pages, .. } = &self.temporary;
+        let requested = requested_pool_pages.lock();
+        let pages = requested.values().copied().fold(self.pool.capacity_pages() / POOL_DIVISOR, usize::max);
+        let pages = pages.min(max_pool_pages.load(Ordering::Relaxed)).max(MIN_POOL_PAGES);
         pool.resize(pages);
         // A failure is reported to the next statement that needs the room.
         let _failed = WaitEvent::BufFileWrite.report_while_blocking(|| volume.write_back(pool));

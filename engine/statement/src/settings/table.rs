@@ -479,7 +479,7 @@ parameters! {
     TcpKeepalivesIdle "tcp_keepalives_idle" ParameterKind::Int(0, MAX_INT, Unit::S), "0", User, [], "Connections and Authentication / Connection Settings", "Silence before a client is probed; read when a session starts.";
     TcpKeepalivesInterval "tcp_keepalives_interval" ParameterKind::Int(0, MAX_INT, Unit::S), "0", User, [], "Connections and Authentication / Connection Settings", "Time between two probes; read when a session starts.";
     TcpUserTimeout "tcp_user_timeout" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Connections and Authentication / Connection Settings", "How long sent bytes may stay unacknowledged; read when a session starts.";
-    TempBuffers "temp_buffers" ParameterKind::Int(100, 1_073_741_823, Unit::Pages), "1024", User, [Explain NoEffect], "Resource Usage / Memory", SHARED_MEMORY_NO_EFFECT_NOTE;
+    TempBuffers "temp_buffers" ParameterKind::Int(100, 1_073_741_823, Unit::Pages), "1024", User, [Explain], "Resource Usage / Memory", "Least size of the shared pool of temporary tables, once the session has created one.";
     TempFileLimit "temp_file_limit" ParameterKind::Int(-1, MAX_INT, Unit::KB), "-1", Superuser, [], "Resource Usage / Disk", "Total size of the temporary files that a session may use; -1 is no limit.";
     TempTablespaces "temp_tablespaces" ParameterKind::RestrictedTo(&ParameterKind::Text, &["", "pg_default"]), "", User, [], "Client Connection Defaults / Statement Behavior", "Tablespaces of temporary objects.";
     TimeZone "TimeZone" ParameterKind::Text, "GMT", User, [Report], "Client Connection Defaults / Locale and Formatting", "Zone in which timestamps are shown and read.";
