@@ -133,7 +133,14 @@ pub(super) fn ensure_certificate_entry<'a>(
         return Err(Error::MemberRemoved(name));
     }
     let at = at.unwrap_or_else(|| {
-        registry.certificates.push(Certificate { is_node, id, name: None, fingerprint, authority_key: None });
+        registry.certificates.push(Certificate {
+            is_node,
+            id,
+            name: None,
+            location: Default::default(),
+            fingerprint,
+            authority_key: None,
+        });
         registry.certificates.len() - 1
     });
     Ok(&mut registry.certificates[at])

@@ -7,7 +7,7 @@ use crate::datadir::options::ServerOptions;
 use crate::datadir::topology::Topology;
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Result};
-use crate::instance::{metrics, server, web};
+use crate::instance::{server, web};
 use crate::program;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
