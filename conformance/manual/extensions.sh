@@ -15,6 +15,8 @@ printed Bakery
 example 'EXTENSION pg_hint_plan'
 printed 'Index Scan using orders_customer_idx'
 example hint_plan.hints
+example 'EXTENSION hypopg'
+printed btree_visits_id
 example 'EXTENSION pg_cron'
 example 'EXTENSION postgres_fdw' 5433 $PGPORT
 printed 1

@@ -182,3 +182,27 @@ fn a_failover_from_the_writers_console_does_not_wait_for_its_own_request() {
     let _cut_off = ask(&ticket, json!({ "ask": "failover", "to": 2 }));
     session.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
 }
+
+#[test]
+fn hypothetical_indexes_work_on_a_reader_and_move_with_their_session() {
+    let cluster = start(&[]);
+    let writer = cluster.connect_writer().with_setup_sql(
+        "CREATE EXTENSION hypopg; CREATE TABLE t AS SELECT generate_series(1, 2000) n;
+         CREATE INDEX built ON t (n); ANALYZE t",
+    );
+    let mut sessions = [writer, cluster.connect_reader()].map(|session| {
+        session.with_setup_sql(
+            "SELECT hypopg_hide_index('built'::regclass) FROM hypopg_create_index('CREATE INDEX ON t (abs(n))')",
+        )
+    });
+    assert!(
+        sessions[1]
+            .try_run("SET hypopg.use_real_oids = on; SELECT hypopg_create_index('CREATE INDEX ON t (n)')")
+            .is_err()
+    );
+    cluster.run("ctl failover");
+    for session in &mut sessions {
+        assert!(session.run("EXPLAIN SELECT * FROM t WHERE abs(n) = 1").contains("<14000>btree_t_expr"));
+        assert!(session.run("EXPLAIN SELECT * FROM t WHERE n = 1").starts_with("Seq Scan"));
+    }
+}

@@ -430,6 +430,44 @@ pub struct IndexColumn {
     pub options: Vec<Arc<str>>,
 }
 
+impl IndexColumn {
+    /// Lists the columns of an index that stores values as `desc` describes.
+    pub(crate) fn list(
+        row: &PgIndex,
+        desc: &TupleDesc,
+        find_class: impl Fn(Oid) -> PgResult<Option<PgOpclass>>,
+        class_options: impl Fn(usize) -> Option<Vec<Arc<str>>>,
+    ) -> PgResult<Vec<IndexColumn>> {
+        let mut expressions = split_expressions(row.indexprs.as_deref().unwrap_or_default()).into_iter();
+        let mut columns = Vec::with_capacity(row.indkey.len());
+        for (at, attnum) in row.indkey.iter().enumerate() {
+            let class = match row.indclass.get(at) {
+                Some(opclass) => find_class(*opclass)?,
+                None => None,
+            };
+            let options = row.indoption.get(at).copied().unwrap_or(0);
+            // The key type of an extension's operator class is only nominal. The keys are built from the column values,
+            // using their collation.
+            let nominal = class.as_ref().filter(|class| {
+                class.opckeytype != 0 && (!is_built_in(class.opckeytype) || class.opcintype == types::TEXT)
+            });
+            columns.push(IndexColumn {
+                attnum: *attnum,
+                expression: if *attnum == 0 { expressions.next() } else { None },
+                type_oid: nominal.map_or(desc.attrs[at].type_oid, |class| class.opcintype),
+                opclass: class.as_ref().map_or(0, |class| class.oid),
+                opfamily: class.as_ref().map_or(0, |class| class.opcfamily),
+                input_type: class.as_ref().map_or(0, |class| class.opcintype),
+                collation: row.indcollation.get(at).copied().unwrap_or(0),
+                descending: options & 1 != 0,
+                nulls_first: options & 2 != 0,
+                options: class_options(at).unwrap_or_default(),
+            });
+        }
+        Ok(columns)
+    }
+}
+
 impl Index {
     /// Opens the index's storage through the generic access method interface, for callers that do not search it.
     ///
@@ -453,32 +491,8 @@ impl Index {
         };
         let attributes = load_attributes(store, &class)?;
         let desc = TupleDesc::new(attributes.iter().map(column_descriptor).collect::<Vec<Attribute>>());
-        let mut expressions = split_expressions(row.indexprs.as_deref().unwrap_or_default()).into_iter();
-        let mut columns = Vec::with_capacity(row.indkey.len());
-        for (at, attnum) in row.indkey.iter().enumerate() {
-            let class = match row.indclass.get(at) {
-                Some(opclass) => probe_one::<PgOpclass>(store, index::OPCLASS_OID, &[Datum::Oid(*opclass)])?,
-                None => None,
-            };
-            let options = row.indoption.get(at).copied().unwrap_or(0);
-            // The key type of an extension's operator class is only nominal. The keys are built from the column values,
-            // using their collation.
-            let nominal = class.as_ref().filter(|class| {
-                class.opckeytype != 0 && (!is_built_in(class.opckeytype) || class.opcintype == types::TEXT)
-            });
-            columns.push(IndexColumn {
-                attnum: *attnum,
-                expression: if *attnum == 0 { expressions.next() } else { None },
-                type_oid: nominal.map_or(desc.attrs[at].type_oid, |class| class.opcintype),
-                opclass: class.as_ref().map_or(0, |class| class.oid),
-                opfamily: class.as_ref().map_or(0, |class| class.opcfamily),
-                input_type: class.as_ref().map_or(0, |class| class.opcintype),
-                collation: row.indcollation.get(at).copied().unwrap_or(0),
-                descending: options & 1 != 0,
-                nulls_first: options & 2 != 0,
-                options: attributes[at].attoptions.clone().unwrap_or_default(),
-            });
-        }
+        let find_class = |oid| probe_one::<PgOpclass>(store, index::OPCLASS_OID, &[Datum::Oid(oid)]);
+        let columns = IndexColumn::list(&row, &desc, find_class, |at| attributes[at].attoptions.clone())?;
         Ok(Some(Index {
             oid,
             name: class.relname.clone(),

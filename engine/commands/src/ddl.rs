@@ -42,6 +42,7 @@ pub use indexes::concurrent_index::{
     create_index_concurrently, drop_index_concurrently, reindex_concurrently,
 };
 pub use indexes::create_index::create_index;
+pub use indexes::hypopg;
 pub use indexes::operator_class::execute_collation_or_opclass_ddl;
 pub use indexes::reindex::{ReindexOptions, reindex};
 pub use objects::comment::comment_on;

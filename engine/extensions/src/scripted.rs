@@ -56,6 +56,11 @@ pub static SCRIPTED_EXTENSIONS: &[ScriptedExtension] = &[
         script: include_str!("../scripts/dblink.sql"),
     },
     ScriptedExtension {
+        name: "hypopg",
+        control_file: "default_version = '1.4.1' \n relocatable = on \n comment = 'hypothetical indexes for EXPLAIN'",
+        script: include_str!("../scripts/hypopg.sql"),
+    },
+    ScriptedExtension {
         name: "lo",
         control_file: "default_version = 1.1 \n relocatable = on \n trusted = on \n comment = 'large objects that go with their rows'",
         script: include_str!("../scripts/lo.sql"),

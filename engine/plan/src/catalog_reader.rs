@@ -9,6 +9,7 @@ mod family_members;
 mod foreign;
 mod foreign_keys;
 mod host;
+mod hypothetical;
 mod opclasses;
 mod partition_cache;
 mod partitions;
@@ -24,6 +25,7 @@ pub use partitions::Partitions;
 pub use statistics::SampledTable;
 
 use crate::foreign::{RemoteStatement, RemoteTable};
+use crate::hypothetical::HypotheticalIndexes;
 use crate::metadata::*;
 use redoubt_analyze::query::{Call, Expr};
 use redoubt_analyze::{AnalyzeContext, ExpressionTableInfo, Params, analyze_default};
@@ -175,6 +177,26 @@ impl<'a> CatalogReader<'a> {
 
     /// Builds the description of an index that the planner and DML use.
     fn index_info(&self, relation: &Relation, index: &Index) -> PgResult<IndexInfo> {
+        let mut info = self.index_info_without_storage(relation, index)?;
+        if relation.kind != RelKind::PartitionedTable {
+            (info.pages, info.height) = self.host.index_size(index)?;
+        }
+        info.valid = info.valid && self.host.is_index_valid_for_snapshot(index)?;
+        Ok(info)
+    }
+
+    /// Keeps queries from using an index whose entries may not match the rows.
+    fn invalidate_unreliable_index(&self, relation: &Relation, info: &mut IndexInfo) -> PgResult<()> {
+        for column in &info.columns[..info.key_column_count] {
+            let of_table = || column_type(&relation.desc, column.attno);
+            let indexed = column.expr.as_ref().map_or_else(of_table, Expr::ty);
+            info.valid &= !collation::nests_bpchar_or_oidvector_domain(self.env, indexed.type_oid)?;
+        }
+        info.valid &= !info.has_mutable_cast(self.env)?;
+        Ok(())
+    }
+
+    fn index_info_without_storage(&self, relation: &Relation, index: &Index) -> PgResult<IndexInfo> {
         let shape = self.table_shape(relation);
         let form = self.index_form(index)?;
         let mut is_current = true;
@@ -220,8 +242,6 @@ impl<'a> CatalogReader<'a> {
         let predicate = raw
             .map(|raw| redoubt_analyze::analyze_index_predicate(&raw, &shape, self.analyze_context()))
             .transpose()?;
-        let (pages, height) =
-            if relation.kind == RelKind::PartitionedTable { (0, 0) } else { self.host.index_size(index)? };
         let deduplicates = index.options.iter().find_map(|option| option.strip_prefix("deduplicate_items="));
         Ok(IndexInfo {
             oid: index.oid,
@@ -240,17 +260,15 @@ impl<'a> CatalogReader<'a> {
             exclusion_operators: self.exclusion_operators(relation, index)?,
             primary: index.row.indisprimary,
             immediate: index.row.indimmediate,
-            valid: index.row.indisvalid
-                && index.row.indisready
-                && is_current
-                && self.host.is_index_valid_for_snapshot(index)?,
+            valid: index.row.indisvalid && index.row.indisready && is_current,
             ready: index.row.indisready,
             is_live: index.row.indislive,
+            is_hypothetical: false,
             predicate,
-            pages,
+            pages: 0,
             // The table's row count is used for the index until the index has a count of its own.
             tuples: -1.0,
-            height,
+            height: 0,
         })
     }
 }
@@ -295,15 +313,14 @@ impl PlanCatalog for CatalogReader<'_> {
         let mut all = Vec::new();
         for index in self.view.relation_indexes(&relation)?.iter() {
             let mut facts = self.index_info(&relation, index)?;
-            for column in &facts.columns[..facts.key_column_count] {
-                let of_table = || column_type(&relation.desc, column.attno);
-                let indexed = column.expr.as_ref().map_or_else(of_table, Expr::ty);
-                facts.valid &= !collation::nests_bpchar_or_oidvector_domain(self.env, indexed.type_oid)?;
-            }
-            facts.valid &= !facts.has_mutable_cast(self.env)?;
+            self.invalidate_unreliable_index(&relation, &mut facts)?;
             all.push(Arc::new(facts));
         }
         Ok(all)
+    }
+
+    fn indexes_assuming(&self, relid: Oid, assumed: &HypotheticalIndexes) -> PgResult<Vec<Arc<IndexInfo>>> {
+        self.assumed_indexes(relid, assumed)
     }
 
     fn inheritance_tree(&self, relid: Oid) -> PgResult<Option<Vec<MemberTable>>> {

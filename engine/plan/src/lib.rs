@@ -14,6 +14,7 @@ pub mod extended_stats;
 mod flatten;
 pub mod foreign;
 pub mod hints;
+pub mod hypothetical;
 pub mod join;
 pub mod metadata;
 pub mod modify;

@@ -336,6 +336,12 @@ pub trait PlanCatalog {
     fn partition_info(&self, relid: Oid) -> PgResult<Arc<PartitionInfo>> {
         Err(PgError::internal(format!("table {relid} is not partitioned")))
     }
+    /// Like [`PlanCatalog::indexes`], with the hypothetical indexes and without the hidden ones.
+    fn indexes_assuming(
+        &self,
+        relid: Oid,
+        assumed: &crate::hypothetical::HypotheticalIndexes,
+    ) -> PgResult<Vec<Arc<IndexInfo>>>;
     /// The name of a table or an index.
     fn relation_name(&self, relid: Oid) -> PgResult<Arc<str>>;
     /// Returns the partitioned indexes that an index is attached to, nearest first.
@@ -455,4 +461,14 @@ pub struct PlannerContext<'a> {
     pub params: Option<&'a [Datum]>,
     /// The fraction of rows that a cursor is expected to fetch, or 0 for all rows.
     pub tuple_fraction: f64,
+}
+
+impl PlannerContext<'_> {
+    /// Returns the indexes of a table that this plan may rely on.
+    pub(crate) fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexInfo>>> {
+        match &self.settings.hypothetical_indexes {
+            Some(assumed) => self.catalog.indexes_assuming(relid, assumed),
+            None => self.catalog.indexes(relid),
+        }
+    }
 }

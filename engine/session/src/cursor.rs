@@ -93,7 +93,7 @@ impl Session {
             return Err(PgError::new(code::INVALID_CURSOR_NAME, message));
         }
         self.tx().ensure_transaction()?;
-        let planned = self.plan_cursor(declare, &bound.to_analyzer_params())?;
+        let planned = self.plan_cursor(declare, &bound.to_analyzer_params(), PlanOptions::default())?;
         if !declare.hold
             && self.state.modes.call_depth.get() == 0
             && !self.transaction_block.is_inside_block()
@@ -108,9 +108,11 @@ impl Session {
         &self,
         declare: &DeclareCursor,
         params: &redoubt_analyze::Params,
+        options: PlanOptions<'_>,
     ) -> PgResult<PlannedStatement> {
         let select = DmlStatement::Select(declare.query.clone());
-        let mut planned = self.tx().plan_with(&select, params, &PlanOptions::for_cursor())?;
+        let mut planned =
+            self.tx().plan_with(&select, params, &PlanOptions { is_cursor: true, ..options })?;
         if declare.scroll == Some(true)
             && let Some(plan) = Arc::get_mut(&mut planned.plan)
             && !supports_backward_scan(plan, plan.root)

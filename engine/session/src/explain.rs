@@ -16,6 +16,7 @@ use redoubt_sql::tree::{
 };
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::in_use::StatementCallerKind;
+use redoubt_statement::pipeline::PlanOptions;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
@@ -57,7 +58,10 @@ impl Session {
             }
             creates = Some(create);
         }
-        let plan = || self.plan_to_explain(&statement.statement.kind, bound, options.is_generic_plan);
+        let assumed = if options.analyze { None } else { ddl::hypopg::indexes_for_explain(self.tx())? };
+        let planning = PlanOptions { hypothetical_indexes: assumed.as_ref(), ..PlanOptions::default() };
+        let plan =
+            || self.plan_to_explain(&statement.statement.kind, bound, options.is_generic_plan, planning);
         let (mut planned, params) =
             if options.analyze { plan()? } else { self.tx().plan_without_running(plan)? };
         let memory = options.shows_memory.then(|| PlanningMemory::measure(&planned.plan));
@@ -67,9 +71,9 @@ impl Session {
         let is_audited = creates.is_none() || !options.analyze;
         let _audit = is_audited.then(|| self.tx().audit_plan(&planned.plan, None, bound)).transpose()?;
         // Skipped for CREATE TABLE AS, which executes a different plan, and for a generic plan, which has no parameter
-        // values.
+        // values. Pruning may run subplans, which hypothetical indexes rule out.
         let mut removed = Vec::new();
-        if is_audited && !options.is_generic_plan {
+        if is_audited && !options.is_generic_plan && (assumed.is_none() || planned.plan.subplans.is_empty()) {
             let scope = StatementScope::current(self.tx())?;
             removed = scope.with_executor(|context| {
                 redoubt_exec::initially_pruned_node_flags(&planned.plan, &params, context)
@@ -119,6 +123,7 @@ impl Session {
         statement: &StatementKind,
         bound: BoundParams<'_>,
         generic: bool,
+        options: PlanOptions<'_>,
     ) -> PgResult<(PlannedStatement, Vec<Datum>)> {
         let params = if generic {
             Params::with_inferred_types(bound.types.to_vec())
@@ -129,11 +134,11 @@ impl Session {
             StatementKind::Utility(utility) => match &**utility {
                 UtilityStatement::Execute(execute) => {
                     return self
-                        .plan_execute_statement(execute)
+                        .plan_execute_statement(execute, options)
                         .map(|(_, planned, params)| (planned, params));
                 }
                 UtilityStatement::DeclareCursor(declare) => {
-                    return Ok((self.plan_cursor(declare, &params)?, bound.values.to_vec()));
+                    return Ok((self.plan_cursor(declare, &params, options)?, bound.values.to_vec()));
                 }
                 UtilityStatement::CreateTableAs(CreateTableAs {
                     source: CreateTableAsSource::Query(query),
@@ -142,7 +147,7 @@ impl Session {
                 UtilityStatement::CreateTableAs(CreateTableAs {
                     source: CreateTableAsSource::Execute(execute),
                     ..
-                }) => return self.bind_query(execute),
+                }) => return self.bind_query(execute, options),
                 other => return Err(PgError::unsupported(format!("EXPLAIN {}", other.command_tag()))),
             },
             planned => planned
@@ -150,9 +155,9 @@ impl Session {
                 .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?,
         };
         if generic || bound.values.is_empty() {
-            return Ok((self.tx().plan(&dml, &params)?, Vec::new()));
+            return Ok((self.tx().plan_with(&dml, &params, &options)?, Vec::new()));
         }
-        Ok((self.plan_with_values(&dml, bound)?, bound.values.to_vec()))
+        Ok((self.plan_with_values(&dml, bound, options)?, bound.values.to_vec()))
     }
 
     /// Executes and measures CREATE TABLE AS. `planned` is replaced by the plan that filled the relation.

@@ -24,6 +24,7 @@ mod control;
 mod currtid;
 mod definitions;
 mod extensions;
+mod hypopg;
 mod index_properties;
 mod inspection;
 mod io_statistics;
@@ -196,6 +197,7 @@ static FUNCTION_TABLES: &[FunctionTable] = &[
     definitions::BUILTINS,
     extensions::BUILTINS,
     opclass_validation::BUILTINS,
+    hypopg::BUILTINS,
     index_properties::BUILTINS,
     inspection::BUILTINS,
     io_statistics::BUILTINS,
@@ -239,6 +241,7 @@ static SET_FUNCTION_TABLES: &[SrfTable] = &[
     column_cache::SET_RETURNING_FUNCTIONS,
     definitions::SET_RETURNING_FUNCTIONS,
     extensions::SET_RETURNING_FUNCTIONS,
+    hypopg::SET_RETURNING_FUNCTIONS,
     inspection::SET_RETURNING_FUNCTIONS,
     io_statistics::SET_RETURNING_FUNCTIONS,
     objects::SET_RETURNING_FUNCTIONS,

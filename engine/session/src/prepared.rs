@@ -113,7 +113,7 @@ impl Session {
             let bound = BoundParams::from_numbered(&prepared.param_types, &params);
             return self.run_bound_utility(utility, &prepared.text, bound, client);
         }
-        let (prepared, planned, params) = self.plan_execute_statement(execute)?;
+        let (prepared, planned, params) = self.plan_execute_statement(execute, PlanOptions::default())?;
         self.report_executed_plan(&planned.plan);
         self.count_planning_time(&planned.plan);
         let columns = if prepared.returns_rows() {
@@ -131,10 +131,12 @@ impl Session {
         Ok(tag)
     }
 
-    /// Returns the prepared statement that an EXECUTE names, its plan, and the values of its parameters.
+    /// Returns the prepared statement that an EXECUTE names, its plan, and the values of its parameters. With
+    /// hypothetical indexes in `options`, the plan is new and is not kept.
     pub(crate) fn plan_execute_statement(
         &self,
         execute: &Execute,
+        options: PlanOptions<'_>,
     ) -> PgResult<(Arc<PreparedStatement>, PlannedStatement, Vec<Datum>)> {
         let name = execute.name.as_str();
         let prepared = self.find_prepared(name)?;
@@ -143,10 +145,18 @@ impl Session {
         }
         self.tx().ensure_transaction()?;
         let params = self.evaluate_execute_params(name, &prepared, &execute.params)?;
+        let planned = if options.hypothetical_indexes.is_some() {
+            let (dml, bound) =
+                (prepared.syntax_tree()?, BoundParams::from_numbered(&prepared.param_types, &params));
+            match self.tx().should_use_custom_plan(true) {
+                true => self.plan_with_values(dml, bound, options),
+                false => self.tx().plan_with(dml, &bound.to_analyzer_params(), &options),
+            }
+        } else {
+            self.plan_for_execution(&mut StatementScope::current(self.tx())?, &prepared, &params)
+        };
         // Drop the error position, because it refers to the prepared statement's text and not to this one.
-        let planned = self
-            .plan_for_execution(&mut StatementScope::current(self.tx())?, &prepared, &params)
-            .map_err(|error| match error.fields().position {
+        let planned = planned.map_err(|error| match error.fields().position {
             Some(_) => without_position(error),
             None => error,
         })?;
@@ -158,13 +168,10 @@ impl Session {
         &self,
         dml: &ast::DmlStatement,
         bound: BoundParams<'_>,
+        options: PlanOptions<'_>,
     ) -> PgResult<PlannedStatement> {
         let params = bound.to_analyzer_params().with_values(bound.values);
-        self.tx().plan_with(
-            dml,
-            &params,
-            &PlanOptions { param_values: bound.values, ..PlanOptions::default() },
-        )
+        self.tx().plan_with(dml, &params, &PlanOptions { param_values: bound.values, ..options })
     }
 
     fn evaluate_execute_params(
@@ -241,7 +248,11 @@ impl Session {
             Some(analysis) => analysis,
             None if values.is_empty() => return tx.plan(dml, params),
             None => {
-                return self.plan_with_values(dml, BoundParams::from_numbered(&prepared.param_types, values));
+                return self.plan_with_values(
+                    dml,
+                    BoundParams::from_numbered(&prepared.param_types, values),
+                    PlanOptions::default(),
+                );
             }
         };
         let options = PlanOptions { param_values: values, ..PlanOptions::default() };
@@ -270,7 +281,7 @@ impl Session {
             Some(_) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
                 let (dml, bound) =
                     (prepared.syntax_tree()?, BoundParams::from_numbered(&prepared.param_types, values));
-                let planned = self.plan_with_values(dml, bound)?;
+                let planned = self.plan_with_values(dml, bound, PlanOptions::default())?;
                 prepared.check_columns(&planned).map(|()| planned)
             }
             _ => Err(error),
@@ -320,8 +331,12 @@ impl Session {
     }
 
     /// Like [`Session::plan_execute_statement`], but fails unless the prepared statement is a query.
-    pub(crate) fn bind_query(&self, execute: &Execute) -> PgResult<(PlannedStatement, Vec<Datum>)> {
-        let (prepared, planned, values) = self.plan_execute_statement(execute)?;
+    pub(crate) fn bind_query(
+        &self,
+        execute: &Execute,
+        options: PlanOptions<'_>,
+    ) -> PgResult<(PlannedStatement, Vec<Datum>)> {
+        let (prepared, planned, values) = self.plan_execute_statement(execute, options)?;
         match prepared.is_query() {
             true => Ok((planned, values)),
             false => Err(PgError::new(code::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT")),

@@ -125,8 +125,9 @@ impl Session {
                 return self.end_command(tag);
             }
             UtilityStatement::CreateTableAs(create) => {
-                let tag =
-                    ddl::create_table_as(self.tx(), create, bound, None, |execute| self.bind_query(execute))?;
+                let tag = ddl::create_table_as(self.tx(), create, bound, None, |execute| {
+                    self.bind_query(execute, Default::default())
+                })?;
                 return self.end_command(tag);
             }
             UtilityStatement::Set(set) => self.run_set_statement(set)?,

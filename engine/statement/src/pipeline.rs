@@ -15,6 +15,7 @@ use redoubt_exec::SessionInterface;
 use redoubt_functions::{Datum, Oid, detect_relative_times};
 use redoubt_plan::Plan;
 use redoubt_plan::hints::Hints;
+use redoubt_plan::hypothetical::HypotheticalIndexes;
 use redoubt_plan::metadata::{ConstraintExclusion, PlannerContext, PlannerSettings};
 use redoubt_sql::tree::DmlStatement;
 use redoubt_version::is_built_in;
@@ -32,6 +33,8 @@ pub struct PlanOptions<'a> {
     pub is_cursor: bool,
     /// Whether an earlier plan has checked USAGE on the schemas that the statement names.
     pub has_checked_schema_usage: bool,
+    /// The hypothetical and hidden indexes to assume. Such a plan must be neither run nor cached.
+    pub hypothetical_indexes: Option<&'a Arc<HypotheticalIndexes>>,
 }
 
 /// Where a statement comes from.
@@ -235,7 +238,11 @@ impl StatementScope<'_> {
         let tuple_fraction =
             if options.is_cursor { clamp_tuple_fraction(settings.cursor_tuple_fraction) } else { 0.0 };
         let run_planner = |query, settings: &PlannerSettings| {
-            tx.with_planner(self, settings, |context| {
+            let assuming = options.hypothetical_indexes.map(|assumed| PlannerSettings {
+                hypothetical_indexes: Some(assumed.clone()),
+                ..settings.clone()
+            });
+            tx.with_planner(self, assuming.as_ref().unwrap_or(settings), |context| {
                 Ok(Plan {
                     has_policies: info.has_policies,
                     tables_read_by_functions: info.inlined.tables_read.clone(),

@@ -81,6 +81,7 @@ impl<'s> Transaction<'s> {
             index_scan_batch_rows: settings.int(P::BatchRows) as usize,
             always_computes_rows_ahead: settings.bool(P::AlwaysLookAhead),
             hints: None,
+            hypothetical_indexes: None,
             rechecks_all_rows: settings.bool(P::RecheckAllRows),
         }
     }

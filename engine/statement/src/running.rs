@@ -105,6 +105,7 @@ impl RunningStatement {
     #[inline]
     fn new(tx: Transaction<'_>, execution: Box<Execution>, owner: StatementCallerKind) -> RunningStatement {
         let plan = execution.plan();
+        assert!(plan.settings.hypothetical_indexes.is_none(), "a hypothetical plan is only explained");
         let (changes_rows, uses_datafusion) =
             (changes_rows(plan), plan.offloaded_subtrees().next().is_some());
         let registration = tx.register_statement(plan, owner, changes_rows);

@@ -3,6 +3,7 @@
 
 use crate::session_state::{LibraryState, SessionState};
 use redoubt_functions::random::Prng;
+use redoubt_plan::hypothetical::HypotheticalIndexes;
 use serde::{Deserialize, Serialize};
 
 /// The part of a [`SessionState`] that is transferred when a session moves.
@@ -14,6 +15,8 @@ pub struct MovedStatementState {
     has_loaded_hint_plan: bool,
     /// The last statement ID in the audit log.
     audited_statements: u64,
+    #[serde(default)]
+    hypothetical_indexes: HypotheticalIndexes,
 }
 
 impl SessionState {
@@ -41,6 +44,7 @@ impl SessionState {
             audit,
             has_loaded_hint_plan,
             has_loaded_plpgsql,
+            hypothetical_indexes,
             // The session exports this itself, in the field where the previous release expects it.
             has_loaded_auto_explain: _,
             // This does not outlive a statement.
@@ -55,16 +59,23 @@ impl SessionState {
             has_loaded_plpgsql: has_loaded_plpgsql.get(),
             has_loaded_hint_plan: has_loaded_hint_plan.get(),
             audited_statements: audit.as_ref().map_or(0, |audit| audit.borrow().export_for_session_move()),
+            hypothetical_indexes: HypotheticalIndexes::clone(&hypothetical_indexes.borrow()),
         })
     }
 
     /// Restores the state that another instance exported.
     pub fn restore_after_session_move(&mut self, moved: MovedStatementState) {
-        let MovedStatementState { random, has_loaded_plpgsql, has_loaded_hint_plan, audited_statements } =
-            moved;
+        let MovedStatementState {
+            random,
+            has_loaded_plpgsql,
+            has_loaded_hint_plan,
+            audited_statements,
+            hypothetical_indexes,
+        } = moved;
         self.random.replace(random);
         self.libraries.has_loaded_plpgsql.set(has_loaded_plpgsql);
         self.libraries.has_loaded_hint_plan.set(has_loaded_hint_plan);
+        self.libraries.hypothetical_indexes.replace(hypothetical_indexes.into());
         if let Some(audit) = &mut self.libraries.audit {
             audit.get_mut().restore_after_session_move(audited_statements);
         }

@@ -18,7 +18,9 @@ use crate::triggers::TriggerState;
 use redoubt_exec::WorkSpace;
 use redoubt_functions::Oid;
 use redoubt_functions::random::Prng;
+use redoubt_plan::hypothetical::HypotheticalIndexes;
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 /// The part of a session's state that its statements use.
 pub struct SessionState {
@@ -72,6 +74,8 @@ pub struct LibraryState {
     pub(crate) has_loaded_plpgsql: Cell<bool>,
     /// The pages that `pg_buffercache` last listed, in `bufferid` order.
     pub buffercache_pages: RefCell<Vec<redoubt_page::PageId>>,
+    /// The indexes that `hypopg` has added and hidden.
+    pub hypothetical_indexes: RefCell<Arc<HypotheticalIndexes>>,
 }
 
 impl SessionState {

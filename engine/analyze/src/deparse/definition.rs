@@ -248,7 +248,10 @@ impl<'a> DeparseContext<'a> {
 
     /// Prints an index definition from the USING clause onward. `operators` are the operators of an exclusion
     /// constraint.
-    fn deparse_index_body(&self, index: &Index, operators: &[Oid]) -> PgResult<String> {
+    ///
+    /// # Errors
+    /// Fails if a catalog lookup fails.
+    pub fn deparse_index_body(&self, index: &Index, operators: &[Oid]) -> PgResult<String> {
         let table = self.require_relation(index.table)?;
         let method = self.catalog.access_method_by_oid(
             self.catalog.relation_by_oid(index.oid)?.map_or(index.method, |own| own.class.relam),

@@ -5,14 +5,13 @@ use super::{Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, class};
 use crate::RelKind;
 use crate::index_methods::IndexMethod;
 use crate::index_oids as index;
-use crate::relation::Relation;
-use crate::relation::join_expressions;
+use crate::relation::{Index, IndexColumn, Relation, join_expressions};
 use crate::rows::{PgIndex, PgInherits};
-use crate::view::{BTREE, HASH};
+use crate::view::{BTREE, CatalogView, HASH};
 use redoubt_access::IndexKind;
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Oid, types as t};
+use redoubt_functions::{Attribute, Oid, TupleDesc, types as t};
 use std::sync::Arc;
 
 /// The definition of an index to create. The index starts empty; the caller must add entries for existing rows.
@@ -89,7 +88,7 @@ impl Ddl<'_> {
         self.check_relation_name(table.namespace, &new.name)?;
         let partitioned = table.kind == RelKind::PartitionedTable;
         let oid = self.allocate_oid()?;
-        let columns = self.index_columns(new, &table)?;
+        let columns = new.stored_columns(self.catalog_view(), &table)?;
         let relation = NewRelation {
             persistence: table.persistence,
             method: new.method,
@@ -152,45 +151,6 @@ impl Ddl<'_> {
         let row = self.catalog_view().access_method_by_oid(method)?;
         let name = row.map_or_else(|| method.to_string(), |row| row.amname.to_string());
         Err(PgError::unsupported(format!("index access method \"{name}\"")))
-    }
-
-    /// Returns the columns that an index stores. An operator class may store a type other than the column's, and a hash
-    /// index stores hash codes.
-    fn index_columns(&self, new: &NewIndex, table: &Relation) -> PgResult<Vec<NewColumn>> {
-        let view = self.catalog_view();
-        let mut columns = Vec::with_capacity(new.columns.len());
-        for (at, column) in new.columns.iter().enumerate() {
-            let is_key = at < new.key_column_count;
-            let mut made = match &column.expression {
-                Some((_, type_oid, typmod)) => NewColumn::new(column.name.clone(), *type_oid, *typmod, 0),
-                None => {
-                    let row = table.attributes.get(column.attnum as usize - 1).ok_or_else(|| {
-                        PgError::internal(format!("table has no attribute {}", column.attnum))
-                    })?;
-                    let mut made = NewColumn::new(column.name.clone(), row.atttypid, row.atttypmod, 0);
-                    made.dimensions = row.attndims;
-                    made.storage = Some(row.attstorage);
-                    made.compression = row.attcompression;
-                    made
-                }
-            };
-            made.collation = if is_key { column.collation } else { 0 };
-            if is_key && let Some(class) = view.opclass_by_oid(column.opclass)? {
-                let key_type = match class.opckeytype {
-                    _ if new.method == HASH => t::INT4,
-                    t::ANYELEMENT if class.opcintype == t::ANYARRAY => {
-                        view.array_element(made.type_oid)?.unwrap_or(made.type_oid)
-                    }
-                    0 => made.type_oid,
-                    other => other,
-                };
-                if key_type != made.type_oid {
-                    made = NewColumn { typmod: -1, storage: None, type_oid: key_type, ..made };
-                }
-            }
-            columns.push(NewColumn { options: column.options.clone(), ..made });
-        }
-        Ok(columns)
     }
 
     fn record_column_dependencies(&self, new: &NewIndex, oid: Oid) -> PgResult<()> {
@@ -309,6 +269,70 @@ fn index_row(new: &NewIndex, oid: Oid) -> PgIndex {
 }
 
 impl NewIndex {
+    /// Describes the index as if it had been created with this OID. It has no storage, and the catalogs do not change.
+    ///
+    /// # Errors
+    /// Fails if a catalog page cannot be read.
+    pub fn describe(&self, view: CatalogView<'_>, table: &Relation, oid: Oid) -> PgResult<Index> {
+        let stored = self.stored_columns(view, table)?.into_iter();
+        let desc =
+            TupleDesc::new(Vec::from_iter(stored.map(|column| Attribute::new(column.name, column.type_oid))));
+        let row = index_row(self, oid);
+        let find_class = |oid| Ok(view.opclass_by_oid(oid)?.map(Arc::unwrap_or_clone));
+        Ok(Index {
+            oid,
+            name: self.name.clone(),
+            table: self.table,
+            method: self.method,
+            database: 0,
+            node: RelNode(0),
+            columns: IndexColumn::list(&row, &desc, find_class, |at| self.columns[at].options.clone())?,
+            key_column_count: self.key_column_count,
+            predicate: self.predicate.clone(),
+            desc,
+            options: self.options.clone().unwrap_or_default(),
+            row,
+        })
+    }
+
+    /// Returns the columns that an index stores. An operator class may store a type other than the column's, and a hash
+    /// index stores hash codes.
+    fn stored_columns(&self, view: CatalogView<'_>, table: &Relation) -> PgResult<Vec<NewColumn>> {
+        let mut columns = Vec::with_capacity(self.columns.len());
+        for (at, column) in self.columns.iter().enumerate() {
+            let is_key = at < self.key_column_count;
+            let mut made = match &column.expression {
+                Some((_, type_oid, typmod)) => NewColumn::new(column.name.clone(), *type_oid, *typmod, 0),
+                None => {
+                    let row = table.attributes.get(column.attnum as usize - 1).ok_or_else(|| {
+                        PgError::internal(format!("table has no attribute {}", column.attnum))
+                    })?;
+                    let mut made = NewColumn::new(column.name.clone(), row.atttypid, row.atttypmod, 0);
+                    made.dimensions = row.attndims;
+                    made.storage = Some(row.attstorage);
+                    made.compression = row.attcompression;
+                    made
+                }
+            };
+            made.collation = if is_key { column.collation } else { 0 };
+            if is_key && let Some(class) = view.opclass_by_oid(column.opclass)? {
+                let key_type = match class.opckeytype {
+                    _ if self.method == HASH => t::INT4,
+                    t::ANYELEMENT if class.opcintype == t::ANYARRAY => {
+                        view.array_element(made.type_oid)?.unwrap_or(made.type_oid)
+                    }
+                    0 => made.type_oid,
+                    other => other,
+                };
+                if key_type != made.type_oid {
+                    made = NewColumn { typmod: -1, storage: None, type_oid: key_type, ..made };
+                }
+            }
+            columns.push(NewColumn { options: column.options.clone(), ..made });
+        }
+        Ok(columns)
+    }
+
     /// Returns the definition of a plain index on columns of a table. The access method is btree unless the caller
     /// overrides it.
     pub fn btree(name: impl Into<Arc<str>>, table: Oid, columns: Vec<NewIndexColumn>) -> Self {

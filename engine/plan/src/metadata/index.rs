@@ -110,6 +110,8 @@ pub struct IndexInfo {
     /// Whether the index is live (`indislive`). An update that changes a column of a live index must not be heap-only
     /// (HOT), even if writes do not maintain the index yet.
     pub is_live: bool,
+    /// Whether the index is only assumed, and has neither storage nor catalog rows.
+    pub is_hypothetical: bool,
     /// The predicate of a partial index (`Var`s name range-table entry 0).
     pub predicate: Option<Expr>,
     /// The number of pages.

@@ -64,6 +64,8 @@ pub struct PlannerSettings {
     pub index_scan_batch_rows: usize,
     /// The statement's hints. This is not a user setting.
     pub hints: Option<std::sync::Arc<crate::hints::Hints>>,
+    /// The indexes to assume and to ignore, for a plan that will only be explained. This is not a user setting.
+    pub hypothetical_indexes: Option<std::sync::Arc<crate::hypothetical::HypotheticalIndexes>>,
 }
 
 /// The setting `constraint_exclusion`: which tables' constraints are compared with a query's conditions in order to
@@ -120,6 +122,7 @@ impl Default for PlannerSettings {
             always_computes_rows_ahead: false,
             index_scan_batch_rows: 1024,
             hints: None,
+            hypothetical_indexes: None,
         }
     }
 }

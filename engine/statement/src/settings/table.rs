@@ -187,6 +187,8 @@ parameters! {
     HotStandbyFeedback "hot_standby_feedback" ParameterKind::Bool, "off", Sighup, [NoEffect], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
     HugePageSize "huge_page_size" ParameterKind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [NoEffect], "Resource Usage / Memory", SHARED_MEMORY_NO_EFFECT_NOTE;
     HugePages "huge_pages" ParameterKind::Enum(&["off", "on", "try"]), "try", Postmaster, [], "Resource Usage / Memory", "Whether the server uses transparent huge pages; try leaves that to the kernel.";
+    HypopgEnabled "hypopg.enabled" ParameterKind::Bool, "on", User, [], "Customized Options", "Whether EXPLAIN assumes the session's hypothetical and hidden indexes.";
+    HypopgUseRealOids "hypopg.use_real_oids" ParameterKind::Bool, "off", User, [], "Customized Options", "Whether a new hypothetical index takes an OID as a real one does.";
     IdentFile "ident_file" ParameterKind::Text, "pg_ident.conf", Postmaster, [SuperuserOnly], "File Locations", "Maps names in certificates to roles; from the data directory if relative.";
     IdleInTransactionSessionTimeout "idle_in_transaction_session_timeout" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest idle time inside a transaction; 0 is no limit.";
     IdleSessionTimeout "idle_session_timeout" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest idle time outside a transaction; 0 is no limit.";

@@ -78,6 +78,29 @@ fn define_index(
         tx.send_notice(code::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
         return Ok(None);
     }
+    let new = complete_definition(
+        &scope,
+        &table,
+        create,
+        method,
+        btree_index_definition(name, table.oid, columns),
+    )?;
+    let oid = Ddl::new(scope.store(), &scope.search_path).create_index(&new, None)?;
+    crate::ddl::databases::tablespace::assign_tablespace(tx, oid, create.tablespace.as_ref())?;
+    if !create.concurrently {
+        fill_new_index(tx, &table, oid, create.relation.inherit)?;
+    }
+    Ok(Some(oid))
+}
+
+/// Adds to the definition of a plain index what else a CREATE INDEX statement says.
+pub(super) fn complete_definition(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    create: &CreateIndex,
+    method: &IndexMethod,
+    plain: NewIndex,
+) -> PgResult<NewIndex> {
     let new = NewIndex {
         is_unique: create.unique,
         nulls_not_distinct: create.nulls_not_distinct,
@@ -85,17 +108,12 @@ fn define_index(
         options: index_options(method.oid, None, &create.options)?,
         is_valid: !create.concurrently,
         is_ready: !create.concurrently,
-        ..btree_index_definition(name, table.oid, columns)
+        ..plain
     };
     if create.unique {
-        check_key_covers_partition_key(&scope, &table, &new, None, "UNIQUE")?;
+        check_key_covers_partition_key(scope, table, &new, None, "UNIQUE")?;
     }
-    let oid = Ddl::new(scope.store(), &scope.search_path).create_index(&new, None)?;
-    crate::ddl::databases::tablespace::assign_tablespace(tx, oid, create.tablespace.as_ref())?;
-    if !create.concurrently {
-        fill_new_index(tx, &table, oid, create.relation.inherit)?;
-    }
-    Ok(Some(oid))
+    Ok(new)
 }
 
 /// Resolves a new index's access method and checks that it supports the requested features.

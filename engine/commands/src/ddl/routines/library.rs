@@ -11,6 +11,7 @@ const FUNCTION_LIBRARIES: &[&str] = &[
     "autoinc",
     "aws_s3",
     "dblink",
+    "hypopg",
     "lo",
     "moddatetime",
     "pg_buffercache",

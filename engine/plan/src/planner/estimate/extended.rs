@@ -52,7 +52,7 @@ impl LevelPlanner<'_, '_> {
             .extended_stats(base.rt_index)?
             .iter()
             .find_map(|object| object.expression_stats[key_index(object, expr)?].clone());
-        for index in base.indexes.iter().filter(|index| index.predicate.is_none()) {
+        for index in base.indexes.iter().filter(|index| index.predicate.is_none() && !index.is_hypothetical) {
             for (attno, column) in (1..).zip(&index.columns) {
                 let Some(mut key) = column.expr.clone().filter(|_| stats.is_none()) else { continue };
                 inspect::replace_vars(&mut key, &mut |var| {

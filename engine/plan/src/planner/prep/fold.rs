@@ -106,7 +106,7 @@ impl Builder<'_> {
         &self,
         relid: redoubt_functions::Oid,
     ) -> PgResult<Vec<Arc<IndexInfo>>> {
-        let mut indexes = self.ctx.catalog.indexes(relid)?;
+        let mut indexes = self.ctx.indexes(relid)?;
         for index in
             indexes.iter_mut().filter(|index| index.columns.iter().any(|column| column.expr.is_some()))
         {

@@ -309,7 +309,7 @@ impl Builder<'_> {
                     && self.collations_have_same_equality(collation, column.collation)
             })
         };
-        let is_covered = catalog.indexes(relid)?.iter().any(|index| {
+        let is_covered = self.ctx.indexes(relid)?.iter().any(|index| {
             index.unique
                 && index.immediate
                 && index.valid

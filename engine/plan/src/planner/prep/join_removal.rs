@@ -136,7 +136,7 @@ fn is_unique_key_fixed(
     if catalog.inheritance_tree(relid)?.is_some() {
         return Ok(false);
     }
-    for index in catalog.indexes(relid)? {
+    for index in builder.ctx.indexes(relid)? {
         let mut given = index.unique && index.immediate && index.valid && index.predicate.is_none();
         for column in &index.columns[..index.key_column_count] {
             given = given

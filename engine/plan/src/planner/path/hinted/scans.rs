@@ -159,7 +159,7 @@ fn index_names(builder: &Builder<'_>, range: usize, index: &IndexInfo) -> PgResu
     let RangeKind::Relation { relid, .. } = builder.ranges[columns.parent_rt_index].kind else {
         return Ok(names);
     };
-    for other in catalog.indexes(relid)? {
+    for other in builder.ctx.indexes(relid)? {
         let own_keys = index.columns.iter().map(|column| (columns.parent_attno(column.attno), column.family));
         if own_keys.eq(other.columns.iter().map(|column| (Some(column.attno), column.family)))
             && (index.unique, index.predicate.is_some()) == (other.unique, other.predicate.is_some())
