@@ -90,7 +90,7 @@ impl CatalogReader<'_> {
         let search_path = &self.search_path.to_vec();
         let (mut query, _) =
             analyze_statement(&select, AnalyzeContext { search_path, ..self.analyze_context() })?;
-        query.where_clause = condition;
+        query.jointree.quals = condition;
         let settings = &PlannerSettings::default();
         let context =
             PlannerContext { catalog: self, env: self.env, settings, params: None, tuple_fraction: 0.0 };
