@@ -48,9 +48,6 @@ explain (costs off) execute find(3);
 execute find(3);
 reset plan_cache_mode;
 explain (costs off) execute find(4);
-create function while_planning(int) returns int immutable language plpgsql as 'begin return (select k from t where id = $1); end';
-explain (costs off) select * from t where id = while_planning(105);
-select while_planning(106);
 begin read only;
 select hypopg_reset();
 select indexname from hypopg_create_index('create unique index on t (k)');
@@ -101,7 +98,7 @@ select hypopg_hide_index('real_id'::regclass);
 drop index real_id;
 select count(*) from hypopg_hidden_indexes();
 
--- Partitions, whose columns may have other numbers. Pruning runs no subquery with a hypothetical index.
+-- Partitions, whose columns may have other numbers. Pruning must not run a hypothetical index scan.
 create table p (a int, b text) partition by range (a);
 create table p1 partition of p for values from (0) to (3000);
 create table p2 (gone int, b text, a int);
@@ -114,6 +111,9 @@ select indexname, hypopg_relation_size(indexrelid) > 0 from hypopg_create_index(
   create index on p (lower(b)) where a > 0; create index on t (id)');
 select scans($$select * from p where lower(b) = 'b1' and a > 0$$);
 select scans('select * from p where a = (select k from t where id = 1)');
+create function while_planning(int) returns int immutable language plpgsql as 'begin return (select k from t where id = $1); end';
+select scans('select * from p where a = while_planning(105)');
+select while_planning(106);
 select hypopg_reset();
 create index real_a on p (a);
 select hypopg_hide_index('real_a'::regclass);

@@ -10,7 +10,7 @@ use redoubt_analyze::query::{Expr, Var};
 use redoubt_analyze::{AnalyzeContext, analyze_statement, expr_references};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, builtin_type};
 use std::sync::Arc;
 
 impl CatalogReader<'_> {
@@ -105,6 +105,9 @@ impl CatalogReader<'_> {
             Some(expr) => (expr.ty(), expr_references(expr).columns),
             None => (column_type(&table.desc, column.attno), vec![column.attno]),
         };
+        if builtin_type(ty.type_oid).is_some_and(|info| info.len > 0) {
+            return Ok(type_width(ty));
+        }
         let mut widest = 0;
         for attno in sources.into_iter().filter(|attno| *attno > 0) {
             if column_type(&table.desc, attno).type_oid == ty.type_oid {

@@ -1,8 +1,9 @@
 //! Estimates the size of an index that has just been built. The access methods that can be hypothetical are all stored
 //! in a B-tree (`engine/access/src/btree/README.md`).
 
-use crate::metadata::{IndexForm, IndexInfo};
+use crate::metadata::{IndexColumn, IndexForm, IndexInfo};
 use redoubt_functions::brin::BrinClass;
+use redoubt_functions::types;
 
 /// The space that a node has for its items.
 const NODE_BYTES: f64 = 8110.0;
@@ -13,7 +14,9 @@ const ENTRY_OVERHEAD_BYTES: f64 = 12.0;
 /// An inner item's slot and child, and a truncated bound.
 const INNER_ITEM_BYTES: f64 = 20.0;
 const POSTING_LIST_BYTES: f64 = 256.0;
-const HASH_KEY_BYTES: f64 = 5.0;
+const HASH_KEY_BYTES: f64 = 4.0;
+/// How much wider a collated string or a `numeric` is in an index, which stores both its sort key and the value.
+const KEY_AND_VALUE_FACTOR: f64 = 2.2;
 /// The key of a block range, and the minimum and maximum with which each column's summary begins.
 const BRIN_KEY_BYTES: f64 = 18.0;
 const BRIN_BOUNDS_BYTES: f64 = 33.0;
@@ -53,9 +56,8 @@ fn leaf_bytes(index: &IndexInfo, contents: &IndexContents) -> f64 {
         }
         IndexForm::Bloom(layout) => 2.0 + layout.signature_bytes as f64,
         IndexForm::Hash(_) => HASH_KEY_BYTES,
-        // A collated string is stored twice: as its sort key, and as it is.
         _ => std::iter::zip(&index.columns, &contents.widths)
-            .map(|(column, width)| 1.0 + width * if column.collator.is_some() { 2.5 } else { 1.0 })
+            .map(|(column, width)| column_bytes(column, *width))
             .sum(),
     };
     let items = if index.deduplicates && !index.unique { distinct_rows.min(rows) } else { rows };
@@ -65,6 +67,12 @@ fn leaf_bytes(index: &IndexInfo, contents: &IndexContents) -> f64 {
     let list_bytes = (rows - items) * tid_bytes;
     (items + (list_bytes / POSTING_LIST_BYTES - items / 2.0).max(0.0)) * (ENTRY_OVERHEAD_BYTES + key_bytes)
         + list_bytes
+}
+
+fn column_bytes(column: &IndexColumn, width: f64) -> f64 {
+    let is_key = column.family != 0;
+    let is_stored_twice = is_key && (column.collator.is_some() || column.type_oid == types::NUMERIC);
+    1.0 + width * if is_stored_twice { KEY_AND_VALUE_FACTOR } else { 1.0 }
 }
 
 fn brin_summary_bytes(class: BrinClass) -> f64 {
