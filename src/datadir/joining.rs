@@ -101,7 +101,7 @@ impl Machine {
             registry.certificates.iter_mut().filter(is_own).for_each(|own| own.location = location.clone());
             Ok(())
         };
-        if let Err(error) = self.connect().and_then(|store| Registry::update(&store, record)) {
+        if let Err(error) = self.open_store().and_then(|store| Registry::update(&store, record)) {
             tracing::warn!(%error, "could not record this member's machine and zone");
         }
     }

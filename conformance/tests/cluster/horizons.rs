@@ -91,7 +91,7 @@ fn a_snapshot_on_a_reader_holds_back_only_its_own_database_across_a_failover() {
     wait("the reports' rows are removed", || vacuum_empties(&mut other));
 }
 
-/// Runs SQL that drops the storage of a copy of `kept`, and waits until its pages are discarded, with a record for each.
+/// Runs SQL that drops over 250 pages, and waits until they are discarded, with a record for each.
 fn drop_and_wait_for_discards(writer: &mut Client, sql: &str) {
     writer.run(sql);
     let dropped_at = writer.run("SELECT pg_current_wal_lsn()");
@@ -99,12 +99,12 @@ fn drop_and_wait_for_discards(writer: &mut Client, sql: &str) {
 }
 
 #[test]
-fn an_open_transaction_keeps_no_dropped_storage_but_its_cursor_does() {
+fn an_open_transaction_keeps_no_dropped_storage_on_the_writer_or_a_reader() {
     let cluster = Cluster::start_with(1, |_| ["--copies=1", "-cautovacuum=off"].map(String::from).into());
     let mut writer = cluster.connect_writer().with_setup_sql("SET synchronous_commit = remote_apply");
     writer.run(
-        "CREATE TABLE kept AS SELECT n, repeat('x', 500) FROM generate_series(1, 5000) n;
-         CREATE INDEX kept_n ON kept (n); CREATE TABLE dropped AS TABLE kept; CREATE TABLE rewritten AS TABLE kept",
+        "CREATE TABLE dropped AS SELECT n, repeat('x', 500) FROM generate_series(1, 5000) n;
+         CREATE TABLE rewritten AS TABLE dropped",
     );
     let mut reports =
         [cluster.connect_writer(), cluster.connect_reader()].map(|one| one.with_setup_sql(BEGIN_SQL));
@@ -112,15 +112,4 @@ fn an_open_transaction_keeps_no_dropped_storage_but_its_cursor_does() {
     drop_and_wait_for_discards(&mut writer, "DROP TABLE dropped");
     drop_and_wait_for_discards(&mut writer, "VACUUM FULL rewritten");
     reports.iter_mut().for_each(|report| report.assert_result("SELECT count(*) FROM rewritten", "5000"));
-
-    // No lock keeps this index from being dropped.
-    let [on_writer, mut on_reader] = reports;
-    drop(on_writer);
-    on_reader.run("SET enable_sort = off; DECLARE c CURSOR FOR SELECT n FROM kept ORDER BY n; MOVE 10 IN c");
-    writer.run("DROP INDEX CONCURRENTLY kept_n");
-    writer.run("CREATE TABLE later AS TABLE kept");
-    drop_and_wait_for_discards(&mut writer, "DROP TABLE later");
-    writer.run("CREATE TABLE reusing AS TABLE kept");
-    on_reader.run("MOVE 4989 IN c");
-    on_reader.assert_result("FETCH c", "5000");
 }

@@ -98,6 +98,27 @@ fn dropped_storage_is_kept_only_for_snapshots_between_its_creation_and_its_drop(
 }
 
 #[test]
+fn a_transaction_keeps_dropped_storage_only_through_statements_that_began_before_the_drop() {
+    for isolation in [Isolation::RepeatableRead, Isolation::Serializable] {
+        for earlier_statements in [0, 1] {
+            let (engine, _volume, heap) = create_table();
+            let txns = engine.txns();
+            let report = txns.begin(&txns.connect(2), isolation);
+            (0..earlier_statements).for_each(|_| drop(report.statement_snapshot().unwrap()));
+            let cursor = report.statement_snapshot().unwrap();
+            let (seen, node) = (cursor.lsn(), heap.rel_node());
+            commit(&engine, |txn| engine.drop_storage(node, OWN_DATABASE, txn.xid().unwrap()).unwrap());
+            assert_eq!(engine.free_dead_storage().unwrap(), 0);
+            let _later = report.statement_snapshot().unwrap();
+            drop(cursor);
+            engine.free_dead_storage().unwrap();
+            assert!(engine.space().relation_forks(node).is_empty());
+            assert_eq!(txns.database_horizon(OWN_DATABASE).lsn(), seen, "its rows are still kept");
+        }
+    }
+}
+
+#[test]
 fn storage_is_kept_while_its_drop_may_be_rolled_back() {
     let (engine, _volume, heap) = create_table();
     let dropper = engine.txns().begin(&engine.txns().connect(2), Isolation::ReadCommitted);
