@@ -33,6 +33,8 @@ const DISK_RESERVE_USE_DURATION: Duration = Duration::from_secs(1);
 /// A page store's garbage collection may use extra disk space, up to the free disk space divided by this. It may not
 /// use all, because other stores may share the disk.
 const GC_DISK_SPACE_DIVISOR: u64 = 16;
+/// After this many periodic ticks with hardly any records, page files keep no free space for further writes.
+const TICKS_UNTIL_WRITES_HAVE_ENDED: u64 = 10;
 
 #[derive(Default)]
 pub(super) struct ReclaimState {
@@ -42,6 +44,8 @@ pub(super) struct ReclaimState {
     emptied_segments: RefCell<BTreeSet<SegmentId>>,
     /// The number of the shard's periodic timer tick at which the write loop last checked for disk space to reclaim.
     last_check_tick: Cell<u64>,
+    /// The tick of the last such check that found records arriving.
+    last_writing_tick: Cell<u64>,
     /// When space reclamation last started, as the periodic tick and the number of log chunks recycled by then. Failed
     /// work is retried only after one of the two has changed.
     last_start_tick_and_chunks: Cell<(u64, u64)>,
@@ -60,6 +64,9 @@ impl<S: Storage> Shard<S> {
         let ticks = self.handle.periodic_ticks();
         if self.reclaim_state.last_check_tick.replace(ticks) == ticks || !self.repairs.are_stores_checked() {
             return false;
+        }
+        if self.handle.has_recent_writes() {
+            self.reclaim_state.last_writing_tick.set(ticks);
         }
         self.queue_page_discards();
         !self.reclaim_state.pending_page_discards.borrow().is_empty()
@@ -291,15 +298,16 @@ impl<S: Storage> Shard<S> {
     }
 
     fn needs_garbage_collection(&self, store: &PageStore<S::Pages>) -> bool {
-        store.needs_garbage_collection(self.reclaims_eagerly())
+        store.needs_garbage_collection(self.handle.is_idle() || self.disk_space.is_low())
     }
 
     fn needs_holes_punched(&self, store: &PageStore<S::Pages>) -> bool {
-        store.has_surplus_free_extents(self.reclaims_eagerly())
-    }
-
-    fn reclaims_eagerly(&self) -> bool {
-        self.handle.is_idle() || self.disk_space.is_low()
+        let ReclaimState { last_check_tick, last_writing_tick, .. } = &self.reclaim_state;
+        let have_writes_ended =
+            last_check_tick.get() >= last_writing_tick.get() + TICKS_UNTIL_WRITES_HAVE_ENDED;
+        store.has_surplus_free_extents(
+            have_writes_ended || self.disk_space.is_low() || self.log.is_device_full(),
+        )
     }
 
     /// Runs a page store change that frees space. If the disk is full, retries it with the use of the reserved disk
