@@ -30,9 +30,6 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
     });
     let (mut processes, begun) = (found?, Instant::now());
     let earlier_gap = archiving::unarchived_stop_time(dir);
-    if is_multi_machine && archiving::has_unfinished_archiver(dir) && has_remote_writer(dir) {
-        archiving::mark_archiver_finished(dir);
-    }
     mark_writer_as_supervised(dir, &mut processes);
     if is_immediate {
         processes.iter().try_for_each(|process| process.signal(Signal::KILL))?;
@@ -78,11 +75,6 @@ fn warn_if_writer_died(dir: &Path) {
             "the writer did not stop cleanly, so a restore may lack its last commits. The next writer archives them"
         );
     }
-}
-
-fn has_remote_writer(dir: &Path) -> bool {
-    let status = DataDirectory::read(dir).and_then(|directory| Status::query_with_remote_writer(&directory));
-    status.is_ok_and(|status| status.remote_writer.is_some())
 }
 
 /// If the writer is an instance that was started by hand, marks it as supervised so that `redoubt start` stops it.

@@ -173,6 +173,10 @@ impl RunningInstance {
                 let mut server = self.build_server(front, &replay.engine, replay.catalog.clone())?;
                 server.read_only_volume = Some(volume);
                 manifests::take_handover_manifest(&self.server_options.directory, &self.state, Role::Reader);
+                if self.cluster.machine.is_some() {
+                    // If this instance died as the writer, the one that it now follows archives its last commits.
+                    archiving::mark_archiver_finished(&self.server_options.directory);
+                }
                 self.state.set_role(Role::Reader);
                 let (run, instance) = (self.clone(), server.instance.clone());
                 self.state.spawn_essential_thread("redoubt-replay", move || {

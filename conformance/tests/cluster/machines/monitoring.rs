@@ -1,8 +1,8 @@
 //! Tests the console and the metrics of a cluster on several machines.
 
 use super::loopback::LoopbackCluster;
-use crate::{loopback_address, wait};
-use redoubt_conformance::{read_metrics, unused_port, unused_port_range};
+use crate::{Client, loopback_address, wait};
+use redoubt_conformance::{read_metrics, redoubt_binary, unused_port, unused_port_range};
 use serde_json::{Value, json};
 
 /// Starts etcd, and initializes a cluster with one copy.
@@ -125,5 +125,34 @@ fn an_instance_is_in_the_zone_of_the_nodes_with_its_machine_or_zone_name() {
             })
         });
         site.kill("i1");
+    }
+}
+
+#[test]
+fn stop_warns_only_on_the_machine_whose_writer_has_no_successor() {
+    let mut site = new_cluster();
+    site.start("n1");
+    site.extra_arguments = "-carchive_mode=on".into();
+    let streaming =
+        "SELECT aurora_db_instance_identifier() FROM pg_stat_replication WHERE state = 'streaming'";
+    site.start("i1");
+    site.run_sql("SELECT");
+    site.start("i2");
+    wait("instance 2 follows", || site.run_sql(streaming) == "instance-1");
+    site.kill("i1");
+    let writer = "SELECT aurora_db_instance_identifier(), pg_is_in_recovery()";
+    wait("instance 2 takes over", || site.try_sql(2, writer).as_deref() == Ok("instance-2|f"));
+    site.start("i1");
+    wait("instance 1 follows", || {
+        Client::connect_at(loopback_address(site.port(1) + 1), "postgres")
+            .and_then(|mut client| client.try_run(writer))
+            .is_ok_and(|row| row == "instance-1|t")
+    });
+    // Without etcd, instance 1 can neither take over nor find out who writes.
+    site.kill("etcd");
+    for (name, warns) in [("i2", true), ("i1", false)] {
+        let said = site.command(redoubt_binary(), &format!("stop --mode immediate -D {name}")).output();
+        let said = String::from_utf8(said.expect("it runs").stderr).expect("text");
+        assert_eq!(said.contains("may lack its last commits"), warns, "{name}: {said}");
     }
 }
