@@ -90,3 +90,26 @@ fn a_snapshot_on_a_reader_holds_back_only_its_own_database_across_a_failover() {
     let mut other = connect(port, "other");
     wait("the reports' rows are removed", || vacuum_empties(&mut other));
 }
+
+/// Runs SQL that drops over 250 pages, and waits until they are discarded, with a record for each.
+fn drop_and_wait_for_discards(writer: &mut Client, sql: &str) {
+    writer.run(sql);
+    let dropped_at = writer.run("SELECT pg_current_wal_lsn()");
+    wait(sql, || writer.run(&format!("SELECT pg_current_wal_lsn() - '{dropped_at}' > 250")) == "t");
+}
+
+#[test]
+fn an_open_transaction_keeps_no_dropped_storage_on_the_writer_or_a_reader() {
+    let cluster = Cluster::start_with(1, |_| ["--copies=1", "-cautovacuum=off"].map(String::from).into());
+    let mut writer = cluster.connect_writer().with_setup_sql("SET synchronous_commit = remote_apply");
+    writer.run(
+        "CREATE TABLE dropped AS SELECT n, repeat('x', 500) FROM generate_series(1, 5000) n;
+         CREATE TABLE rewritten AS TABLE dropped",
+    );
+    let mut reports =
+        [cluster.connect_writer(), cluster.connect_reader()].map(|one| one.with_setup_sql(BEGIN_SQL));
+    writer.run("DELETE FROM rewritten");
+    drop_and_wait_for_discards(&mut writer, "DROP TABLE dropped");
+    drop_and_wait_for_discards(&mut writer, "VACUUM FULL rewritten");
+    reports.iter_mut().for_each(|report| report.assert_result("SELECT count(*) FROM rewritten", "5000"));
+}

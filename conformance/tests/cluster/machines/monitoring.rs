@@ -1,8 +1,8 @@
 //! Tests the console and the metrics of a cluster on several machines.
 
 use super::loopback::LoopbackCluster;
-use crate::{loopback_address, wait};
-use redoubt_conformance::{read_metrics, unused_port, unused_port_range};
+use crate::{Client, loopback_address, wait};
+use redoubt_conformance::{read_metrics, redoubt_binary, unused_port, unused_port_range};
 use serde_json::{Value, json};
 
 /// Starts etcd, and initializes a cluster with one copy.
@@ -93,4 +93,66 @@ fn a_node_with_its_own_directory_serves_metrics_at_the_given_port() {
 
     site.start("n2");
     assert!(site.read_log("n2").contains("this storage node serves no metrics"));
+}
+
+#[test]
+fn a_malformed_metrics_address_does_not_stop_a_node() {
+    let mut site = new_cluster();
+    site.extra_arguments = "-credoubt.metrics_address=9187".into();
+    site.start("n1");
+    assert!(site.read_log("n1").contains("is not an address with a port"));
+}
+
+#[test]
+fn an_instance_is_in_the_zone_of_the_nodes_with_its_machine_or_zone_name() {
+    let mut site = new_cluster();
+    site.start("n1");
+    site.environment.insert("REDOUBT_MACHINE_NAME", "first".into());
+    site.environment.insert("REDOUBT_ZONE_NAME", "north".into());
+    site.kill("n1");
+    site.start("n1");
+    site.extra_arguments = "--advertise=127.0.0.2".into();
+    for (machine, zone, shown) in
+        [("first", "", json!("a")), ("other", "south", Value::Null), ("other", "north", json!("a"))]
+    {
+        site.environment.insert("REDOUBT_MACHINE_NAME", machine.into());
+        site.environment.insert("REDOUBT_ZONE_NAME", zone.into());
+        site.start("i1");
+        wait(zone, || {
+            let status = site.run("ctl status --json -D i1").ok().and_then(|text| text.parse::<Value>().ok());
+            status.is_some_and(|status| {
+                status["instances"][0]["id"] == 1 && status["instances"][0]["zone"] == shown
+            })
+        });
+        site.kill("i1");
+    }
+}
+
+#[test]
+fn stop_warns_only_on_the_machine_whose_writer_has_no_successor() {
+    let mut site = new_cluster();
+    site.start("n1");
+    site.extra_arguments = "-carchive_mode=on".into();
+    let streaming =
+        "SELECT aurora_db_instance_identifier() FROM pg_stat_replication WHERE state = 'streaming'";
+    site.start("i1");
+    site.run_sql("SELECT");
+    site.start("i2");
+    wait("instance 2 follows", || site.run_sql(streaming) == "instance-1");
+    site.kill("i1");
+    let writer = "SELECT aurora_db_instance_identifier(), pg_is_in_recovery()";
+    wait("instance 2 takes over", || site.try_sql(2, writer).as_deref() == Ok("instance-2|f"));
+    site.start("i1");
+    wait("instance 1 follows", || {
+        Client::connect_at(loopback_address(site.port(1) + 1), "postgres")
+            .and_then(|mut client| client.try_run(writer))
+            .is_ok_and(|row| row == "instance-1|t")
+    });
+    // Without etcd, instance 1 can neither take over nor find out who writes.
+    site.kill("etcd");
+    for (name, warns) in [("i2", true), ("i1", false)] {
+        let said = site.command(redoubt_binary(), &format!("stop --mode immediate -D {name}")).output();
+        let said = String::from_utf8(said.expect("it runs").stderr).expect("text");
+        assert_eq!(said.contains("may lack its last commits"), warns, "{name}: {said}");
+    }
 }

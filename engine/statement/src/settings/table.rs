@@ -187,6 +187,8 @@ parameters! {
     HotStandbyFeedback "hot_standby_feedback" ParameterKind::Bool, "off", Sighup, [NoEffect], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
     HugePageSize "huge_page_size" ParameterKind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [NoEffect], "Resource Usage / Memory", SHARED_MEMORY_NO_EFFECT_NOTE;
     HugePages "huge_pages" ParameterKind::Enum(&["off", "on", "try"]), "try", Postmaster, [], "Resource Usage / Memory", "Whether the server uses transparent huge pages; try leaves that to the kernel.";
+    HypopgEnabled "hypopg.enabled" ParameterKind::Bool, "on", User, [], "Customized Options", "Whether EXPLAIN assumes the session's hypothetical and hidden indexes.";
+    HypopgUseRealOids "hypopg.use_real_oids" ParameterKind::Bool, "off", User, [], "Customized Options", "Whether a new hypothetical index takes an OID as a real one does.";
     IdentFile "ident_file" ParameterKind::Text, "pg_ident.conf", Postmaster, [SuperuserOnly], "File Locations", "Maps names in certificates to roles; from the data directory if relative.";
     IdleInTransactionSessionTimeout "idle_in_transaction_session_timeout" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest idle time inside a transaction; 0 is no limit.";
     IdleSessionTimeout "idle_session_timeout" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest idle time outside a transaction; 0 is no limit.";
@@ -479,7 +481,7 @@ parameters! {
     TcpKeepalivesIdle "tcp_keepalives_idle" ParameterKind::Int(0, MAX_INT, Unit::S), "0", User, [], "Connections and Authentication / Connection Settings", "Silence before a client is probed; read when a session starts.";
     TcpKeepalivesInterval "tcp_keepalives_interval" ParameterKind::Int(0, MAX_INT, Unit::S), "0", User, [], "Connections and Authentication / Connection Settings", "Time between two probes; read when a session starts.";
     TcpUserTimeout "tcp_user_timeout" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Connections and Authentication / Connection Settings", "How long sent bytes may stay unacknowledged; read when a session starts.";
-    TempBuffers "temp_buffers" ParameterKind::Int(100, 1_073_741_823, Unit::Pages), "1024", User, [Explain NoEffect], "Resource Usage / Memory", SHARED_MEMORY_NO_EFFECT_NOTE;
+    TempBuffers "temp_buffers" ParameterKind::Int(100, 1_073_741_823, Unit::Pages), "1024", User, [Explain], "Resource Usage / Memory", "Least size of the shared pool of temporary tables, once the session has created one.";
     TempFileLimit "temp_file_limit" ParameterKind::Int(-1, MAX_INT, Unit::KB), "-1", Superuser, [], "Resource Usage / Disk", "Total size of the temporary files that a session may use; -1 is no limit.";
     TempTablespaces "temp_tablespaces" ParameterKind::RestrictedTo(&ParameterKind::Text, &["", "pg_default"]), "", User, [], "Client Connection Defaults / Statement Behavior", "Tablespaces of temporary objects.";
     TimeZone "TimeZone" ParameterKind::Text, "GMT", User, [Report], "Client Connection Defaults / Locale and Formatting", "Zone in which timestamps are shown and read.";
