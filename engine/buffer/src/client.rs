@@ -99,7 +99,9 @@ pub fn to_pg_error(error: VolumeError) -> PgError {
         VolumeError::DiskFull | VolumeError::OutOfSpace | VolumeError::ZoneTooSmall(_) => {
             (Severity::Error, code::DISK_FULL)
         }
-        VolumeError::Metadata(_) => (Severity::Error, code::IO_ERROR),
+        VolumeError::Metadata(_) | VolumeError::DamagedOrUnavailable { .. } => {
+            (Severity::Error, code::IO_ERROR)
+        }
     };
     let report = PgError::report(severity, state, error.to_string());
     match error {

@@ -40,8 +40,8 @@ struct MemVolumeState {
     /// While set, appends do not advance the VDL.
     is_durability_paused: bool,
     is_fenced: bool,
-    /// The pages that cannot be read until they are discarded.
-    lost_pages: Vec<PageId>,
+    /// The pages that cannot be read until they are discarded, each with the error's code.
+    lost_pages: Vec<(PageId, redoubt_error::SqlState)>,
 }
 
 #[derive(Default)]
@@ -110,9 +110,14 @@ impl MemVolume {
         self.inner.vdl_advanced.notify_all();
     }
 
-    /// Makes reads of a page fail until it is discarded, as when all its copies are damaged.
-    pub fn lose_page(&self, id: PageId) {
-        self.inner.state.lock().lost_pages.push(id);
+    /// Makes reads of a page fail with `code` until it is discarded, as when its copies are damaged or unavailable.
+    pub fn lose_page(&self, id: PageId, code: redoubt_error::SqlState) {
+        self.inner.state.lock().lost_pages.push((id, code));
+    }
+
+    /// Makes the lost pages readable again.
+    pub fn restore_lost_pages(&self) {
+        self.inner.state.lock().lost_pages.clear();
     }
 
     /// Returns the LSN of the last record.
@@ -210,8 +215,8 @@ impl PageVolume for MemVolume {
         if state.is_fenced {
             return Err(fenced_error());
         }
-        if state.lost_pages.contains(&id) {
-            return Err(PgError::new(code::DATA_CORRUPTED, format!("page {id} is damaged")));
+        if let Some((_, code)) = state.lost_pages.iter().find(|(lost, _)| *lost == id) {
+            return Err(PgError::new(*code, format!("page {id} is damaged")));
         }
         assert!(at <= state.vdl, "page {id} is read at {at}, above the durable end {}", state.vdl);
         assert!(at >= state.read_floor, "page {id} is read at {at}, below the floor {}", state.read_floor);
@@ -250,7 +255,7 @@ impl PageVolume for MemVolume {
                 change.page
             );
             history.lsns.push(lsn);
-            state.lost_pages.retain(|id| !discards || *id != change.page);
+            state.lost_pages.retain(|(id, _)| !discards || *id != change.page);
             let header = RecordHeader {
                 lsn,
                 page_id: change.page,

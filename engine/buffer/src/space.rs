@@ -19,6 +19,7 @@ mod control;
 mod directory;
 mod discard;
 mod extents;
+mod postponed;
 mod read_ahead;
 mod relation;
 mod replay;
@@ -143,6 +144,7 @@ pub struct Space {
     /// `README.md`).
     allocator: Mutex<Allocator>,
     directory: RwLock<Directory>,
+    postponed: postponed::PostponedRelations,
     temporary: TemporarySpace,
 }
 
@@ -172,7 +174,15 @@ impl Space {
         let control = Control::open(pool)?;
         let allocator = Mutex::new(Allocator::open(&control));
         let directory = RwLock::new(Directory::open(pool)?);
-        Ok(Self { pool: pool.clone(), control, allocator, directory, temporary: TemporarySpace::new(pool) })
+        let temporary = TemporarySpace::new(pool);
+        Ok(Self {
+            pool: pool.clone(),
+            control,
+            allocator,
+            directory,
+            postponed: Default::default(),
+            temporary,
+        })
     }
 
     /// Returns the buffer pool through which the volume is accessed. Temporary relations have [another](Relation::pool).
@@ -426,7 +436,7 @@ impl Space {
     }
 
     /// Frees the relations whose creation aborted or whose drop is visible to all; see [`TransactionOutcome`]. Returns
-    /// the number of forks freed.
+    /// the number of forks freed. Only this retries the relations whose map could not be read, so call it periodically.
     ///
     /// # Errors
     /// Returns any error from `outcome_of` or the volume. Relations freed before the error stay freed.
@@ -434,6 +444,7 @@ impl Space {
         &self,
         outcome_of: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,
     ) -> PgResult<usize> {
+        self.postponed.retry(&self.pool)?;
         sweep::free_dead_relations(self, usize::MAX, outcome_of)
     }
 

@@ -24,6 +24,12 @@ pub enum VolumeError {
         /// The LSN as of which the page was read.
         read_point: Lsn,
     },
+    /// The copies of the page that could be read are damaged, but another copy may be intact.
+    #[error("a copy of page {page} is damaged, and not all other copies are available")]
+    DamagedOrUnavailable {
+        /// The page.
+        page: PageId,
+    },
     /// An archive object that contains a clone's inherited page is damaged or missing. The message identifies the
     /// object.
     #[error("{0}")]

@@ -137,7 +137,7 @@ impl RangeReads {
                     pages.into_iter().rev().map(|page| reads.base_image_slot.fall_back_to_base_image(page)),
                 ),
                 // Retry page by page, because a different page may be damaged on each segment.
-                Err(VolumeError::Corrupt { .. }) => {
+                Err(VolumeError::Corrupt { .. } | VolumeError::DamagedOrUnavailable { .. }) => {
                     read.extend(range.iter().rev().map(|page| source.read_page(*page, self.read_point)))
                 }
                 Err(error) => {

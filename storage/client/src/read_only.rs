@@ -181,6 +181,11 @@ impl PageSource for ReadOnlyVolume {
         None
     }
 
+    fn membership_of(&self, page: PageId) -> Option<Arc<redoubt_protocol::Membership>> {
+        let layout = self.layout.read();
+        layout.groups.get((page.get() / layout.segment_pages) as usize).cloned()
+    }
+
     fn plan_read(&self, page: PageId, _: Lsn, stripe: u64) -> Result<ReadPlan, VolumeError> {
         let layout = self.layout.read();
         let group = page.get() / layout.segment_pages;

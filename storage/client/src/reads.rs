@@ -9,8 +9,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{Lsn, Page, PageId};
 use redoubt_protocol::{
-    Address, Epochs, Message, NodeId, RangeReplyFormat, ReadBalancer, ReadPage, ReadRange, RejectReason,
-    RequestId, SharedBytes,
+    Address, Epochs, Membership, Message, NodeId, RangeReplyFormat, ReadBalancer, ReadPage, ReadRange,
+    RejectReason, RequestId, SegmentId, SharedBytes,
 };
 
 use crate::core::{READ_REQUEST_BIT, VolumeCore};
@@ -82,6 +82,8 @@ struct ReadResponses {
     /// The segments that have rejected the read and have not been considered for a retry yet, each with its reason.
     rejecting_segments: Vec<(Address, RejectReason)>,
     rejections: Vec<RejectReason>,
+    /// The segments that have answered that they have no good copy.
+    segments_without_copy: Vec<SegmentId>,
     terminal_error: Option<VolumeError>,
 }
 
@@ -155,6 +157,9 @@ impl ReadTracker {
         self.damaged_responses.fetch_add(u64::from(reason == RejectReason::Damaged), Ordering::Relaxed);
         state.rejecting_segments.push((from, reason));
         state.rejections.push(reason);
+        if matches!(reason, RejectReason::Damaged | RejectReason::NoPages | RejectReason::UnknownSegment) {
+            state.segments_without_copy.push(from.segment);
+        }
     }
 
     /// Waits until a valid response arrives, all requested segments have rejected the read, or `until` passes.
@@ -212,6 +217,8 @@ pub(crate) trait PageSource {
     fn segment_pages(&self) -> u64;
     fn terminal_error(&self) -> Option<VolumeError>;
     fn plan_read(&self, page: PageId, at: Lsn, stripe: u64) -> Result<ReadPlan, VolumeError>;
+    /// Returns the membership of a page's protection group.
+    fn membership_of(&self, page: PageId) -> Option<Arc<Membership>>;
 
     /// Reloads the epochs and memberships. Called before all segments are retried.
     fn refresh_layout(&self) {}
@@ -359,9 +366,14 @@ pub(crate) trait PageSource {
                 self.read_tracker().hedged_reads.fetch_add(1, Ordering::Relaxed);
             }
         }
-        let mut refusals = std::mem::take(&mut asking.pending_read.state.lock().rejections);
-        refusals.dedup();
-        Err(error_from_rejections(&refusals, asking.page, asking.read_point))
+        let mut responses = std::mem::take(&mut *asking.pending_read.state.lock());
+        responses.rejections.dedup();
+        let have_all_answered = self.membership_of(asking.page).is_some_and(|membership| {
+            let members = membership.members().iter().map(|member| member.segment);
+            let mut full = members.filter(|segment| membership.is_full_segment(*segment));
+            full.all(|segment| responses.segments_without_copy.contains(&segment))
+        });
+        Err(error_from_rejections(&responses.rejections, have_all_answered, asking.page, asking.read_point))
     }
 
     /// Requeues the segments that rejected a read for a transient reason, after a short delay and with the current
@@ -421,6 +433,11 @@ impl PageSource for VolumeCore {
         self.waiters.terminal_error()
     }
 
+    fn membership_of(&self, page: PageId) -> Option<Arc<Membership>> {
+        let pg = redoubt_page::PgId::new((page.get() / self.segment_pages) as u32);
+        self.write_state.lock().writer.membership(pg).cloned()
+    }
+
     fn plan_read(&self, page: PageId, at: Lsn, stripe: u64) -> Result<ReadPlan, VolumeError> {
         if let Some(error) = self.waiters.terminal_error() {
             return Err(error);
@@ -467,8 +484,14 @@ pub(crate) fn rank_and_rotate<T, R: Ord>(segments: &mut [T], stripe: u64, rank: 
     best.len()
 }
 
-/// Converts the rejections from all segments into one error.
-fn error_from_rejections(refusals: &[RejectReason], page: PageId, read_point: Lsn) -> VolumeError {
+/// Converts the rejections from all segments into one error. A page is lost only if all full segments have answered that
+/// they have no good copy.
+fn error_from_rejections(
+    refusals: &[RejectReason],
+    have_all_answered: bool,
+    page: PageId,
+    read_point: Lsn,
+) -> VolumeError {
     for refusal in refusals {
         match refusal {
             RejectReason::Fenced { current } => return VolumeError::Fenced { newer_epoch: *current },
@@ -479,7 +502,10 @@ fn error_from_rejections(refusals: &[RejectReason], page: PageId, read_point: Ls
         }
     }
     if refusals.contains(&RejectReason::Damaged) {
-        return VolumeError::Corrupt { page, read_point };
+        return match have_all_answered {
+            true => VolumeError::Corrupt { page, read_point },
+            false => VolumeError::DamagedOrUnavailable { page },
+        };
     }
     let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();
     VolumeError::Unavailable(match reasons.as_slice() {

@@ -4,10 +4,10 @@
 //! list, and the last one removes the directory entry together with the root. A crash in between leaves a shorter
 //! relation, which the next sweep continues to free.
 //!
-//! Freeing needs no page of the relation other than its map. The extents that a lost page of the map lists stay allocated.
+//! Freeing needs no page of the relation other than its map. `postponed.rs` handles a map that cannot be read.
 
 use parking_lot::{MutexGuard, RwLock};
-use redoubt_error::{PgResult, code};
+use redoubt_error::PgResult;
 use redoubt_page::{Op, PageId};
 
 use crate::fields::u64_at;
@@ -103,7 +103,15 @@ pub(super) fn sweep_directory(
 }
 
 fn free_fork_and_dependents(space: &Space, key: RelKey) -> PgResult<usize> {
-    fork_and_dependents(key).try_fold(0, |freed, key| Ok(freed + usize::from(free_relation(space, key)?)))
+    let mut freed = 0;
+    for key in fork_and_dependents(key) {
+        match free_relation(space, key) {
+            // The later forks wait too, but other relations do not.
+            _ if space.postponed.contains(key) => break,
+            outcome => freed += usize::from(outcome?),
+        }
+    }
+    Ok(freed)
 }
 
 /// Returns the forks that are freed with `key`. Freeing the main fork also frees the others, because they have no
@@ -113,7 +121,7 @@ pub(super) fn fork_and_dependents(key: RelKey) -> impl Iterator<Item = RelKey> {
     forks.map(move |fork| RelKey { fork, ..key })
 }
 
-/// Frees a relation fork, if it exists.
+/// Frees a relation fork, if it exists and is not postponed.
 fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     let _deferred = crate::DeferThrottleGuard::begin();
     // Each step looks the relation up again under the lock. Otherwise, if two threads free it, the second could shorten
@@ -121,7 +129,10 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     let mut allocator = space.allocator.lock();
     let root = loop {
         let Some(root) = space.directory.read().find(key).map(|entry| entry.root) else { return Ok(false) };
-        if !free_last_extents(space, &mut allocator, root)? {
+        if space.postponed.contains(key) {
+            return Ok(false);
+        }
+        if !free_last_extents(space, &mut allocator, key, root)? {
             break root;
         }
         // Let threads that are waiting to allocate an extent run first.
@@ -142,14 +153,15 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     mtr.commit();
     allocator.record_freed_extents(head);
     space.directory.write().remove(key);
+    space.postponed.remove(key);
     Ok(true)
 }
 
 /// Moves up to [`EXTENTS_PER_MTR`] extents from the end of a relation to the free list. Returns false if only the
 /// extent with the root page was left.
-fn free_last_extents(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<bool> {
-    let Some(root_pin) = pin_unless_lost(space, root)? else { return Ok(false) };
-    let Some((holder, empty_map)) = last_extent_map_page(space, &root_pin)? else { return Ok(false) };
+fn free_last_extents(space: &Space, allocator: &mut Allocator, key: RelKey, root: PageId) -> PgResult<bool> {
+    let Some(root_pin) = space.postponed.pin_map_page(&space.pool, key, root)? else { return Ok(false) };
+    let Some((holder, empty_map)) = last_extent_map_page(space, key, &root_pin)? else { return Ok(false) };
     let (extents, left) = {
         let page = holder.read();
         // The root's first entry is the extent that contains the root. It is freed last, with the directory entry.
@@ -173,7 +185,11 @@ fn free_last_extents(space: &Space, allocator: &mut Allocator, root: PageId) -> 
 
 /// Finds the page that holds the last entries of a relation's extent map. Also returns whether its last entry points to
 /// a lower map page that is now empty. Returns `None` if the relation has only its first extent left.
-fn last_extent_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage, bool)>> {
+fn last_extent_map_page(
+    space: &Space,
+    key: RelKey,
+    root: &PinnedPage,
+) -> PgResult<Option<(PinnedPage, bool)>> {
     let mut holder = root.clone();
     // How many levels of map pages are below the holder's last entry.
     let mut levels = {
@@ -190,7 +206,7 @@ fn last_extent_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(Pi
             let page = holder.read();
             extent_entry(&page, page.slot_count() - 1)? & !NEVER_WRITTEN_FLAG
         };
-        let child = pin_unless_lost(space, Space::extent_first_page(child))?;
+        let child = space.postponed.pin_map_page(&space.pool, key, Space::extent_first_page(child))?;
         let Some(child) = child.filter(|child| child.read().slot_count() > 0) else {
             return Ok(Some((holder, true)));
         };
@@ -199,14 +215,6 @@ fn last_extent_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(Pi
         if levels == 0 {
             return Ok(Some((holder, false)));
         }
-    }
-}
-
-/// Pins a page. Returns `None` if storage has no good copy of it.
-fn pin_unless_lost(space: &Space, id: PageId) -> PgResult<Option<PinnedPage>> {
-    match space.pool.pin(id) {
-        Err(error) if error.code() == code::DATA_CORRUPTED => Ok(None),
-        pinned => pinned.map(Some),
     }
 }
 

@@ -9,6 +9,7 @@ use redoubt_buffer::{
     BufferPool, ControlRegister, EXTENT_PAGES, Fork, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode,
     ReservedIdKind, Space, TransactionOutcome, kinds,
 };
+use redoubt_error::{SqlState, code};
 use redoubt_page::Op;
 
 fn open(volume: &MemVolume) -> Space {
@@ -61,28 +62,59 @@ fn check_block_labels(space: &Space) {
     }
 }
 
+/// Drops a relation whose pages, but for the first ones, fail with `code`.
+fn drop_unreadable_relation(volume: &MemVolume, intact_count: u64, code: SqlState) -> Space {
+    let space = open(volume);
+    let before = volume.page_ids();
+    let relation = space.create_relation(key(1), 0).unwrap();
+    let root = volume.page_ids().into_iter().find(|id| !before.contains(id)).unwrap();
+    (0..52 * EXTENT_PAGES).for_each(|_| drop(space.extend(&relation, kinds::HEAP, &[]).unwrap()));
+    let lost = volume.page_ids().into_iter().filter(|id| id.get() >= root.get() + intact_count);
+    lost.for_each(|id| volume.lose_page(id, code));
+    let space = open(volume);
+    space.drop_relation(key(1), 7).unwrap();
+    space
+}
+
+/// Runs periodic sweeps, and returns the number of forks that they free.
+fn sweep(space: &Space, count: usize) -> usize {
+    let once = |_| space.free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll)).unwrap();
+    (0..count).map(once).sum()
+}
+
 #[test]
 fn a_relation_is_freed_whichever_of_its_pages_are_lost() {
-    // Each case has the first of the relation's pages that is lost, with all later ones. The first two are the root and a
-    // block, and the 49th extent has a page of the map.
+    // The first page is the root, and the 49th extent has a page of the map.
     for intact_count in [0, 1, 49 * EXTENT_PAGES] {
         let volume = MemVolume::new();
-        let space = open(&volume);
-        let before = volume.page_ids();
-        let relation = space.create_relation(key(1), 0).unwrap();
-        let root = volume.page_ids().into_iter().find(|id| !before.contains(id)).unwrap();
-        (0..52 * EXTENT_PAGES).for_each(|_| drop(space.extend(&relation, kinds::HEAP, &[]).unwrap()));
-        let first_lost = root.get() + intact_count;
-        let lost = volume.page_ids().into_iter().filter(|id| id.get() >= first_lost);
-        lost.for_each(|id| volume.lose_page(id));
-        let space = open(&volume);
-        space.drop_relation(key(1), 7).unwrap();
-        let freed = space.free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll));
-        assert_eq!(freed.unwrap(), 1, "{intact_count}");
+        let space = drop_unreadable_relation(&volume, intact_count, code::DATA_CORRUPTED);
+        assert_eq!(sweep(&space, 32), 1, "{intact_count}");
         while space.discard_free_extents().unwrap() {}
         space.create_relation(key(2), 0).unwrap();
         append_labeled_block(&space, 2);
         assert_eq!(open(&volume).relation_keys(), [key(2)]);
+    }
+}
+
+#[test]
+fn a_fault_that_passes_leaks_no_extent_and_holds_up_no_other_relation() {
+    for (code, sweep_count) in [(code::DATA_CORRUPTED, 30), (code::IO_ERROR, 500)] {
+        for intact_count in [0, 1] {
+            let volume = MemVolume::new();
+            let space = drop_unreadable_relation(&volume, intact_count, code);
+            space.create_relation(key(2), 0).unwrap();
+            space.drop_relation(key(2), 8).unwrap();
+            assert_eq!((sweep(&space, sweep_count), space.relation_keys()), (1, vec![key(1)]));
+            volume.restore_lost_pages();
+            assert_eq!(sweep(&space, 64), 1);
+            let end = volume.page_ids().into_iter().max().unwrap().get().next_multiple_of(EXTENT_PAGES);
+            let relation = space.create_relation(key(3), 0).unwrap();
+            (0..52 * EXTENT_PAGES).for_each(|_| drop(space.extend(&relation, kinds::HEAP, &[]).unwrap()));
+            assert!(
+                volume.page_ids().into_iter().all(|id| id.get() < end + EXTENT_PAGES),
+                "the volume has grown"
+            );
+        }
     }
 }
 

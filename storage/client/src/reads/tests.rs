@@ -1,7 +1,7 @@
 //! Tests which segments a read retries, using mock segments with scripted responses.
 
 use redoubt_page::{MembershipEpoch, PgId, VolumeEpoch};
-use redoubt_protocol::{PageReply, Rejected, SegmentId};
+use redoubt_protocol::{GroupMember, PageReply, Rejected, Zone};
 
 use super::*;
 
@@ -49,6 +49,16 @@ impl PageSource for MockSegments {
         None
     }
 
+    fn membership_of(&self, _: PageId) -> Option<Arc<Membership>> {
+        let members = (0..self.rejections.lock().len() as u16).map(|node| GroupMember {
+            segment: SegmentId::new(node.into()),
+            node: NodeId::new(node),
+            zone: Zone::new(0),
+            join_lsn: Lsn::ZERO,
+        });
+        Membership::with_default_quorums(MembershipEpoch::new(1), members.collect()).ok().map(Arc::new)
+    }
+
     fn plan_read(&self, _: PageId, _: Lsn, _: u64) -> Result<ReadPlan, VolumeError> {
         let epochs = Epochs { volume: VolumeEpoch::ZERO, membership: MembershipEpoch::new(1) };
         let address = |node: u16| Address { pg: PgId::new(0), segment: SegmentId::new(node.into()) };
@@ -79,4 +89,8 @@ fn lagging_or_unresponsive_segments_are_retried() {
         &[&[RejectReason::Fenced { current: newer_epoch }], &[BEHIND_REJECTION]],
         Err(VolumeError::Fenced { newer_epoch }),
     );
+    let (damaged, corrupt) = (&[RejectReason::Damaged][..], VolumeError::Corrupt { page, read_point });
+    check(&[damaged, &[RejectReason::UnknownSegment], damaged], Err(corrupt));
+    let lacks_history = RejectReason::NeedHistory { installed: VolumeEpoch::ZERO };
+    check(&[damaged, &[lacks_history], damaged], Err(VolumeError::DamagedOrUnavailable { page }));
 }
