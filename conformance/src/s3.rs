@@ -69,6 +69,15 @@ pub enum ProxyMode {
     Blocked,
     /// The next download of page images is blocked. The proxy mode then becomes `Blocked` until the test changes it.
     BlockImageDownload,
+    /// Requests for page images are held until `wanted` of them have been in flight together, or for 20 s.
+    GatherImageRequests {
+        /// The number of requests to wait for.
+        wanted: u32,
+        /// The number of requests that are being held.
+        held: u32,
+        /// The highest value of `held` so far.
+        peak: u32,
+    },
     /// Requests are forwarded and counted.
     CountTraffic(TrafficCounts),
 }
@@ -229,16 +238,7 @@ fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> 
     client.read_exact(&mut body)?;
     let request = head.lines().next().unwrap_or("");
     let state = || link.lock().expect("no panic");
-    if request.starts_with("PUT") && request.contains("/owner ") && *state() == ProxyMode::BlockOwnerUpload
-        || request.starts_with("GET")
-            && request.contains("/images/")
-            && *state() == ProxyMode::BlockImageDownload
-    {
-        *state() = ProxyMode::Blocked;
-        while *state() == ProxyMode::Blocked {
-            thread::park_timeout(Duration::from_millis(10));
-        }
-    }
+    hold_request(request, link);
     if let ProxyMode::FailNext(left @ 1.., status) = &mut *state() {
         *left -= 1;
         return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
@@ -301,6 +301,48 @@ fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> 
         }
         _ => io::copy(&mut server, &mut client),
     }
+}
+
+/// Waits for as long as the proxy mode holds this request.
+fn hold_request(request: &str, link: &Mutex<ProxyMode>) {
+    let state = || link.lock().expect("no panic");
+    if request.starts_with("PUT") && request.contains("/owner ") && *state() == ProxyMode::BlockOwnerUpload
+        || request.starts_with("GET")
+            && request.contains("/images/")
+            && *state() == ProxyMode::BlockImageDownload
+    {
+        *state() = ProxyMode::Blocked;
+        while *state() == ProxyMode::Blocked {
+            thread::park_timeout(Duration::from_millis(10));
+        }
+    }
+    if request.contains("/images/") {
+        gather_requests(link);
+    }
+}
+
+/// Holds a request as [`ProxyMode::GatherImageRequests`] says, and for one more second, in which a client without a limit
+/// would send further ones.
+fn gather_requests(link: &Mutex<ProxyMode>) {
+    // Changes the number of held requests, and returns whether enough have been held.
+    let count = |change: i32| {
+        let ProxyMode::GatherImageRequests { wanted, held, peak } = &mut *link.lock().expect("no panic")
+        else {
+            return None;
+        };
+        *held = held.saturating_add_signed(change);
+        *peak = (*peak).max(*held);
+        Some(*peak >= *wanted)
+    };
+    if count(1).is_none() {
+        return;
+    }
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while count(0) == Some(false) && Instant::now() < deadline {
+        thread::park_timeout(Duration::from_millis(10));
+    }
+    thread::park_timeout(Duration::from_secs(1));
+    count(-1);
 }
 
 /// Forwards a response and counts the traffic. The proxy mode's lock is held meanwhile, so a response is always counted

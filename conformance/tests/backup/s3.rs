@@ -49,6 +49,31 @@ fn the_archive_works_on_seaweedfs() {
     });
 }
 
+#[test]
+fn backups_and_restores_keep_sixteen_requests_in_flight() {
+    const WINDOW: u32 = 16;
+    let Some(store) = &S3Server::start() else { return };
+    let (home, (url, link)) =
+        (DataDir::new("window"), store.proxied_url_with_shared_mode(bind_listener(), "window"));
+    let server = start(&home.0, &[&location_setting(&url), "redoubt.archive_head_lag=0", "autovacuum=off"]);
+    // With one row on each page, this takes 24 objects.
+    server.psql(
+        "CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('x', 800) FROM generate_series(1, 24 * 512)",
+    );
+    server.psql("SELECT pg_switch_wal()");
+    let check_peak = |job: &dyn Fn()| {
+        *link.lock().expect("no panic") = ProxyMode::GatherImageRequests { wanted: WINDOW, held: 0, peak: 0 };
+        job();
+        let mode = *link.lock().expect("no panic");
+        assert!(matches!(mode, ProxyMode::GatherImageRequests { peak: WINDOW, .. }), "{mode:?}");
+    };
+    check_peak(&|| {
+        drop(run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup"))
+    });
+    assert_eq!(server.stop(), Some(0));
+    check_peak(&|| assert_eq!(query_restored(&url, &[], ROW_COUNT_QUERY), (24 * 512).to_string()));
+}
+
 fn all_archive_features_work(store: &S3Server) {
     let (home, (url, _link)) = (DataDir::new("bucket"), store.proxied_url("every/use"));
     let server = start(&home.0, &[&location_setting(&url)]);

@@ -18,8 +18,8 @@ use crate::store::Store;
 /// The number of pages in each part (page range) of a backup. Image object `n` holds the initialised pages of the range
 /// that starts at `n * PAGES_PER_BACKUP_PART`.
 pub(crate) const PAGES_PER_BACKUP_PART: u64 = 512;
-/// The number of pages per read request.
-pub(crate) const PAGES_PER_READ: usize = 32;
+/// The number of pages that are requested from the nodes at a time.
+pub(crate) const PAGES_PER_READ: usize = 128;
 /// The number of log objects scanned per iteration of the archiver.
 const LOG_OBJECTS_PER_SCAN: usize = 16;
 
@@ -79,18 +79,29 @@ impl PageSet {
 
 /// A base backup in progress.
 pub(crate) struct RunningBackup {
-    /// The backup's name, without its final end LSN and time. `name.part` is the number of page ranges copied so far.
+    /// The backup's name, without its final end LSN and time. `name.part` is the number of page ranges read so far.
     pub(crate) name: ArchiveObjectName,
     /// The number of pages to copy. Pages added during the backup are fully covered by the log.
     page_count: u64,
     /// For an incremental backup, the pages changed between the start of its parent backup and `scanned_lsn`.
     changed_pages: Option<PageSet>,
     scanned_lsn: Lsn,
+    /// The image objects that have been read, and whose upload has not begun.
+    pub(crate) unsent_parts: Vec<(ArchiveObjectName, Vec<u8>)>,
+    /// The highest LSN of the pages that have been read.
+    pub(crate) highest_page_lsn: Lsn,
 }
 
 impl RunningBackup {
     pub(crate) fn full(name: ArchiveObjectName, page_count: u64) -> Self {
-        Self { name, page_count, changed_pages: None, scanned_lsn: name.after_lsn }
+        Self {
+            name,
+            page_count,
+            changed_pages: None,
+            scanned_lsn: name.after_lsn,
+            unsent_parts: Vec::new(),
+            highest_page_lsn: Lsn::ZERO,
+        }
     }
 
     /// Starts an incremental backup. Its set of changed pages starts as that of the previous incremental backup, or
@@ -111,10 +122,9 @@ impl RunningBackup {
             None => Some(PageSet::default()),
         };
         Ok(changed_pages.is_some().then_some(Self {
-            name,
-            page_count,
             changed_pages,
             scanned_lsn: newest.after_lsn,
+            ..Self::full(name, page_count)
         }))
     }
 
@@ -141,15 +151,15 @@ impl RunningBackup {
         Ok(self.scanned_lsn > from && changed.count() <= self.page_count / 3)
     }
 
-    /// Returns the name, content and highest page LSN of the next image object, or `None` after the last.
+    /// Adds the next image object to `unsent_parts`. Returns false if there is none.
     pub(crate) fn read_next_part(
         &mut self,
         follower: &LogFollower,
         catalog: &ArchiveCatalog,
-    ) -> Result<Option<(ArchiveObjectName, Vec<u8>, Lsn)>> {
+    ) -> Result<bool> {
         let is_due =
             |part: &u64| self.has_part(*part) && !catalog.contains(&self.name.image_object_name(*part));
-        let Some(part) = (self.name.part..self.part_count()).find(is_due) else { return Ok(None) };
+        let Some(part) = (self.name.part..self.part_count()).find(is_due) else { return Ok(false) };
         let is_wanted = |page: &u64| {
             self.changed_pages.as_ref().map_or(*page < self.page_count, |changed| changed.contains(*page))
         };
@@ -159,7 +169,9 @@ impl RunningBackup {
             .collect();
         let (content, highest) = read_page_images(follower, &ids)?;
         self.name.part = part + 1;
-        Ok(Some((self.name.image_object_name(part), content, highest)))
+        self.highest_page_lsn = self.highest_page_lsn.max(highest);
+        self.unsent_parts.push((self.name.image_object_name(part), content));
+        Ok(true)
     }
 
     /// Ends the base backup. Returns its name, which still lacks the end LSN and time, and the content of its manifest

@@ -1,6 +1,7 @@
 //! Acquires and keeps ownership of an archive folder, by performing the I/O for [`FolderOwnershipCore`].
 
 pub(crate) mod listing;
+mod uploads;
 
 use redoubt_client::{LogFollower, MetadataError, MetadataStore, VolumeError};
 use redoubt_page::{RecordRef, VolumeEpoch, records};
@@ -48,6 +49,7 @@ pub(crate) struct OwnedFolder {
     /// The name of the saved list of the archive's older log objects, if the next writer may rely on it instead of
     /// listing them again.
     saved_listing: Option<ArchiveObjectName>,
+    uploads: uploads::Uploads,
     core: FolderOwnershipCore,
 }
 
@@ -125,6 +127,7 @@ impl OwnedFolder {
                         garbage_objects,
                         last_written_object,
                         saved_listing,
+                        uploads: uploads::Uploads::default(),
                         core,
                     });
                 }

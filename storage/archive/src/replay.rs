@@ -9,7 +9,7 @@ use crate::base_backup::{BaseBackupContents, Manifest, parse_page_images};
 use crate::error::{Result, damaged_object_error};
 use crate::name::ArchiveObjectName;
 use crate::pages::ScratchPages;
-use crate::parallel::parallel_map;
+use crate::parallel::{CONCURRENCY, consume_in_order};
 use crate::point_in_time::Time;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 use crate::times::{timestamp_record_time, updated_last_commit_time};
@@ -70,17 +70,21 @@ impl<'a> RestoredVolume<'a> {
             done_bytes += catalog.object_bytes(name);
             progress(done_bytes, total_bytes);
         };
-        for (name, content) in images.iter().zip(parallel_map(&images, |name| store.get(name))) {
-            parse_page_images(name, &content?)?.iter().try_for_each(|page| self.pages.write(page))?;
+        let read_pages = |name: &ArchiveObjectName| parse_page_images(name, &store.get(name)?);
+        // An image object has at most 4 MiB, while one of the log may be much larger.
+        consume_in_order(&images, 2 * CONCURRENCY, read_pages, |name, pages| {
+            pages.iter().try_for_each(|page| self.pages.write(page))?;
             count(name);
-        }
-        for (name, content) in log.iter().zip(parallel_map(&log, |name| store.get(name))) {
-            if self.apply_log(name, &content?, plan, commit_time)?.is_break() {
-                break;
+            Ok(ControlFlow::Continue(()))
+        })?;
+        let apply_object = |name: &ArchiveObjectName, content: Vec<u8>| {
+            let flow = self.apply_log(name, &content, plan, commit_time)?;
+            if flow.is_continue() {
+                count(name);
             }
-            count(name);
-        }
-        Ok(())
+            Ok(flow)
+        };
+        consume_in_order(&log, CONCURRENCY, |name| store.get(name), apply_object)
     }
 
     /// Applies whole mini-transactions, and returns `Break` at the plan's target.

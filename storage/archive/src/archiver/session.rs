@@ -466,22 +466,31 @@ impl<'a> ArchiveSession<'a> {
     }
 
     fn copy_next_backup_part(&mut self, limits: &ArchiveLimits) -> Result<()> {
+        self.folder.collect_uploads(usize::MAX)?;
         let Some(copying) = &mut self.backup else { return Ok(()) };
         if !copying.is_log_scan_complete() {
             let goes_on = copying.scan_for_changed_pages(&self.folder.store, &self.folder.catalog);
             return if self.default_if_unreadable(goes_on)? { Ok(()) } else { self.begin_full_backup() };
         }
-        let Some((name, content, highest)) =
-            copying.read_next_part(&self.worker.follower, &self.folder.catalog)?
-        else {
-            return self.finish_base_backup(limits);
-        };
+        let has_more = copying.read_next_part(&self.worker.follower, &self.folder.catalog)?;
         // Archive the log first, so that a writer that resumes this backup has that log, and therefore these page
-        // versions, in its history.
-        if highest > self.archived_end.lsn {
+        // versions, in its history. Several parts share that wait.
+        if copying.highest_page_lsn > self.archived_end.lsn {
+            if has_more && copying.unsent_parts.len() < self.folder.max_uploads() / 2 {
+                return Ok(());
+            }
             self.flush()?;
         }
-        self.folder.put(name, &content)
+        // A gap in the log ends the backup.
+        let Some(copying) = &mut self.backup else { return Ok(()) };
+        for (name, content) in std::mem::take(&mut copying.unsent_parts) {
+            self.folder.start_upload(name, content)?;
+        }
+        if has_more {
+            Ok(())
+        } else {
+            self.folder.collect_uploads(0).and_then(|()| self.finish_base_backup(limits))
+        }
     }
 
     fn finish_base_backup(&mut self, limits: &ArchiveLimits) -> Result<()> {
