@@ -135,6 +135,13 @@ impl NodeAddressRegistry {
         }
     }
 
+    /// Returns how many other nodes have last published an address with this IP address.
+    pub(crate) fn count_neighbours(&self, node: NodeId, ip: IpAddr) -> usize {
+        let others = self.cluster.nodes.iter().map(|entry| entry.node_id()).filter(|other| *other != node);
+        let addresses = others.filter_map(|other| self.address(other));
+        addresses.filter(|address| address.shards.first().is_some_and(|socket| socket.ip() == ip)).count()
+    }
+
     fn read(&self, node: NodeId) -> Result<Option<ValueWithRevision>> {
         if !self.are_foreign_addresses_erased.load(Ordering::Acquire) {
             self.erase_copied_node_addresses()?;

@@ -35,14 +35,16 @@ pub(crate) fn start(
     let name = format!("node {}", entry.id);
     let own = cluster.machine.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), |machine| machine.address);
     let listen = listen.unwrap_or(SocketAddr::new(own, 0));
-    // If nodes are reached over the loopback interface, they are all on this machine.
-    let is_alone = !listen.ip().is_loopback();
-    let executor_count = settings::shard_count(settings, if is_alone { 1 } else { cluster.nodes.len() });
-    options.prefetch_bytes = settings::node_prefetch_bytes(executor_count);
-    if is_alone {
-        settings::size_node_caches(&mut options, executor_count);
-    }
     let endpoints = cluster.endpoints()?;
+    // If nodes are reached over the loopback interface, they are all on this machine.
+    let is_local_cluster = listen.ip().is_loopback();
+    let nodes_here =
+        if is_local_cluster { cluster.nodes.len() } else { 1 + endpoints.count_neighbours(node, own) };
+    let executor_count = settings::shard_count(settings, nodes_here);
+    options.prefetch_bytes = settings::node_prefetch_bytes(executor_count);
+    if !is_local_cluster {
+        settings::size_node_caches(&mut options, executor_count * nodes_here);
+    }
     let claim = endpoints.claim_address(node)?;
     let storage =
         DiskStorage::open(&home.join("data"), device.backend, PortableOptions::for_shards(executor_count))
@@ -56,7 +58,8 @@ pub(crate) fn start(
         Arc::clone(&endpoints) as _,
     )
     .context(&name)?;
-    let plan = ShardsConfig { nodes: vec![node], executor_count, pins_threads_to_cores: is_alone, options };
+    let pins_threads_to_cores = !is_local_cluster && nodes_here == 1;
+    let plan = ShardsConfig { nodes: vec![node], executor_count, pins_threads_to_cores, options };
     let mut connect =
         |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as OpenOutboundFn);
     let shards =

@@ -36,7 +36,7 @@ pub struct ShardsConfig {
     pub nodes: Vec<NodeId>,
     /// The number of executor threads, from one to [`MAX_SHARDS`].
     pub executor_count: usize,
-    /// Whether each executor thread is pinned to a core.
+    /// Whether each executor thread is pinned to a core, if there are exactly as many as cores.
     pub pins_threads_to_cores: bool,
     /// Options for each shard's log and caches.
     pub options: ShardOptions,
@@ -123,7 +123,11 @@ impl RunningShards {
             let (storage, plan, on_end) = (storage.clone(), plan.clone(), on_end.clone());
             let (started, wait_started) = mpsc::channel();
             shards.threads.push(thread::Builder::new().name("redoubt-shard".into()).spawn(move || {
-                let pinned = if plan.pins_threads_to_cores { pin_to_core(number) } else { Ok(()) };
+                let pinned = if plan.pins_threads_to_cores {
+                    pin_to_core(number, plan.executor_count)
+                } else {
+                    Ok(())
+                };
                 let first = own[0].handle.clone();
                 let life = async move {
                     let (shards, work) =
@@ -263,16 +267,16 @@ fn start_page_worker_thread(work: PageJobPool) -> io::Result<oneshot::Sender<()>
     Ok(keep)
 }
 
-/// Binds the calling thread to one of the cores that it may use.
-fn pin_to_core(number: usize) -> io::Result<()> {
+/// Binds the calling thread, which has this number among `count`, to a core of its own. Does nothing unless that takes all
+/// cores that it may use. Otherwise, as under a CPU quota, every process on the machine would take the same first cores.
+fn pin_to_core(number: usize, count: usize) -> io::Result<()> {
     let allowed = sched_getaffinity(None)?;
+    let cores = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)));
+    if cores.len() != count {
+        return Ok(());
+    }
     let mut own = CpuSet::new();
-    (0..CpuSet::MAX_CPU)
-        .filter(|core| allowed.is_set(*core))
-        .cycle()
-        .skip(number)
-        .take(1)
-        .for_each(|core| own.set(core));
+    own.set(cores[number]);
     Ok(sched_setaffinity(None, &own)?)
 }
 
@@ -303,12 +307,12 @@ mod tests {
     use redoubt_client::NodeMessageReceiver;
     use redoubt_crash_sim::CrashSimStorage;
 
-    #[test]
-    fn pinned_shards_have_a_core_each() {
+    /// Returns the cores on which each of a node's shards may run.
+    fn cores_of_shards(executor_count: usize) -> Vec<CpuSet> {
         let options = ShardOptions { chunk_bytes: 1 << 20, ..ShardOptions::default() };
         let plan = ShardsConfig {
             nodes: vec![NodeId::new(1)],
-            executor_count: 2,
+            executor_count,
             pins_threads_to_cores: true,
             options,
         };
@@ -322,8 +326,17 @@ mod tests {
             })
         };
         drop(RunningShards::start(&CrashSimStorage::new(), &plan, connect, |_| {}).expect("started"));
-        let cores: Vec<CpuSet> = told.try_iter().collect();
+        told.try_iter().collect()
+    }
+
+    #[test]
+    fn shards_are_pinned_only_if_they_have_a_core_each_and_leave_none() {
+        let (allowed, mut two) = (sched_getaffinity(None).expect("Linux tells"), CpuSet::new());
+        (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).take(2).for_each(|core| two.set(core));
+        sched_setaffinity(None, &two).expect("they are allowed");
+        let cores = cores_of_shards(2);
         assert_eq!(cores.iter().map(CpuSet::count).collect::<Vec<_>>(), [1, 1]);
-        assert_eq!(cores[0] == cores[1], sched_getaffinity(None).expect("Linux tells").count() == 1);
+        assert_eq!(cores[0] == cores[1], two.count() == 1);
+        assert!(cores_of_shards(1) == [two]);
     }
 }
