@@ -156,6 +156,8 @@ pub struct ShardCounters {
     pub peer_record_bytes: u64,
     /// The number of page images received from peers instead of log records.
     pub peer_images_received: u64,
+    /// The number of page images sent in page transfers, including those that were repeated or discarded.
+    pub peer_images_sent: u64,
     /// The number of page images read by the scrub, the periodic corruption check.
     pub images_scrubbed: u64,
     /// The number of page processing jobs that this shard's thread ran for shards on other threads.
@@ -187,6 +189,7 @@ impl std::iter::Sum for ShardCounters {
             writer_record_bytes: a.writer_record_bytes + b.writer_record_bytes,
             peer_record_bytes: a.peer_record_bytes + b.peer_record_bytes,
             peer_images_received: a.peer_images_received + b.peer_images_received,
+            peer_images_sent: a.peer_images_sent + b.peer_images_sent,
             images_scrubbed: a.images_scrubbed + b.images_scrubbed,
             page_jobs_stolen: a.page_jobs_stolen + b.page_jobs_stolen,
         })

@@ -16,6 +16,7 @@ pub mod open;
 pub mod page_hash;
 pub mod position;
 mod reclaim;
+mod resume;
 pub mod ring;
 pub mod scan;
 pub mod sealed;

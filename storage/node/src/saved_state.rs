@@ -13,7 +13,7 @@ use crate::log::block::BlockKind;
 use crate::log::open::ScannedChunk;
 use crate::log::position::{LogEnd, LogGeneration};
 use crate::log::ring::{Log, LogConfig};
-use crate::slots::{Slot, Slots};
+use crate::slots::{Slot, Slots, UnrepairedLosses};
 use crate::state::{MISSING_HISTORY_ERROR, NodeState};
 
 /// The state of all nodes of a shard, as far as it could be recovered.
@@ -52,10 +52,18 @@ impl<S: Storage> SavedState<S> {
             nodes.push(recover_node(log, scanned, newest.as_ref(), &checkpoint, index).await?);
         }
         let logged_sequence = nodes.iter().map(|node| node.state.slot_sequence).max().unwrap_or(0);
-        let is_outdated = |slot: &Slot| slot.sequence < logged_sequence || slot.has_unrepaired_loss;
+        let is_outdated = |slot: &Slot| slot.sequence < logged_sequence || slot.unrepaired.promises;
         let is_slot_lost = has_slots && newest.as_ref().is_none_or(is_outdated);
-        slots.has_unrepaired_loss.set(is_slot_lost);
-        nodes.iter_mut().for_each(|node| node.has_corruption |= is_slot_lost);
+        let mut corrupt_nodes = newest.as_ref().map_or(0, |slot| slot.unrepaired.corrupt_nodes);
+        for (index, node) in nodes.iter_mut().enumerate() {
+            node.has_corruption |= is_slot_lost || corrupt_nodes & 1 << index != 0;
+            corrupt_nodes |= u8::from(node.has_corruption) << index;
+        }
+        // Up to release 0.6.0 the promises were in the log. Nodes that share a log get them from each other.
+        let lacks_logged_promises = !has_slots && nodes.len() == 1 && corrupt_nodes != 0;
+        slots
+            .unrepaired
+            .set(UnrepairedLosses { promises: is_slot_lost || lacks_logged_promises, corrupt_nodes });
         slots.continue_after(logged_sequence);
         if let Some(slot) = newest {
             log.continue_after(slot.log_end.generation);

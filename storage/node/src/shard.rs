@@ -13,6 +13,7 @@ mod create;
 mod credit;
 mod disk_full;
 mod donor;
+mod handover;
 mod held_groups;
 mod held_log;
 mod hot_pages;

@@ -30,7 +30,9 @@ const CHUNK_DIVISOR: usize = 32;
 const CONTEXT_AT: usize = 8;
 const FLAGS_AT: usize = 12;
 const LOG_WRITABLE_FLAG: u32 = 1;
-const UNREPAIRED_LOSS_FLAG: u32 = 2;
+const LOST_PROMISES_FLAG: u32 = 2;
+/// The flags have a bit for each node from this one on.
+const CORRUPT_NODES_SHIFT: u32 = 8;
 const BLOCK_COUNTS_AT: usize = 40;
 const HEADER_BYTES: usize = BLOCK_COUNTS_AT + 4 * MAX_NODES_PER_LOG;
 
@@ -40,10 +42,25 @@ pub(crate) struct Slot {
     pub(crate) sequence: u64,
     /// Where the log ended at that time.
     pub(crate) log_end: LogEnd,
-    /// Whether an earlier slot was lost, and the segments had not been repaired yet.
-    pub(crate) has_unrepaired_loss: bool,
+    pub(crate) unrepaired: UnrepairedLosses,
     /// The state of each node, as its difference from the checkpoint.
     pub(crate) nodes: Vec<NodeState>,
+}
+
+/// What a start has found to be lost. Its own slot hides the loss from the next start, so every slot records it until
+/// the segments are repaired.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct UnrepairedLosses {
+    /// Whether the nodes may have lost promises.
+    pub(crate) promises: bool,
+    /// The nodes that have lost flushed data, a bit for each.
+    pub(crate) corrupt_nodes: u8,
+}
+
+impl UnrepairedLosses {
+    pub(crate) fn is_empty(self) -> bool {
+        self == Self::default()
+    }
 }
 
 /// What one copy of a slot turned out to be.
@@ -63,8 +80,7 @@ pub(crate) struct Slots<D> {
     device: OnceCell<D>,
     /// The number of the last write that is known to be durable.
     sequence: Cell<u64>,
-    /// Whether a slot was lost, and the segments have not been repaired yet. Every write records this.
-    pub(crate) has_unrepaired_loss: Cell<bool>,
+    pub(crate) unrepaired: Cell<UnrepairedLosses>,
 }
 
 impl<D: LogDevice> Slots<D> {
@@ -76,7 +92,7 @@ impl<D: LogDevice> Slots<D> {
             copy_bytes: (config.chunk_bytes / CHUNK_DIVISOR).next_multiple_of(IO_ALIGNMENT),
             device: OnceCell::new(),
             sequence: Cell::new(0),
-            has_unrepaired_loss: Cell::new(false),
+            unrepaired: Cell::default(),
         }
     }
 
@@ -153,8 +169,11 @@ impl<D: LogDevice> Slots<D> {
         let mut bytes = vec![0; CONTEXT_AT];
         bytes.extend(MAGIC.to_le_bytes());
         let writable_flag = if log_end.is_writable { LOG_WRITABLE_FLAG } else { 0 };
-        let loss_flag = if self.has_unrepaired_loss.get() { UNREPAIRED_LOSS_FLAG } else { 0 };
-        bytes.extend((writable_flag | loss_flag).to_le_bytes());
+        let UnrepairedLosses { promises, corrupt_nodes } = self.unrepaired.get();
+        let loss_flag = if promises { LOST_PROMISES_FLAG } else { 0 };
+        bytes.extend(
+            (writable_flag | loss_flag | u32::from(corrupt_nodes) << CORRUPT_NODES_SHIFT).to_le_bytes(),
+        );
         for number in [self.log_id.get(), sequence, log_end.generation.get()] {
             bytes.extend(number.to_le_bytes());
         }
@@ -191,13 +210,16 @@ impl<D: LogDevice> Slots<D> {
         }
         let (header, payload) = bytes.split_at_mut(HEADER_BYTES);
         let flags = u32_at(header, FLAGS_AT);
-        let has_unrepaired_loss = flags & UNREPAIRED_LOSS_FLAG != 0;
+        let unrepaired = UnrepairedLosses {
+            promises: flags & LOST_PROMISES_FLAG != 0,
+            corrupt_nodes: (flags >> CORRUPT_NODES_SHIFT) as u8,
+        };
         let log_end = LogEnd {
             generation: LogGeneration::new(u64_at(header, 32)),
             is_writable: flags & LOG_WRITABLE_FLAG != 0,
             blocks_per_node: std::array::from_fn(|node| u32_at(header, BLOCK_COUNTS_AT + 4 * node)),
         };
         let nodes = unpack_states(&header[CONTEXT_AT..], payload, self.cipher)?;
-        Some(Slot { sequence: u64_at(header, 24), log_end, has_unrepaired_loss, nodes })
+        Some(Slot { sequence: u64_at(header, 24), log_end, unrepaired, nodes })
     }
 }

@@ -98,7 +98,7 @@ pub use replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 pub use roster::{EvictionCause, ReaderRegistry, RetentionHorizons};
 pub use segment::{
     CompactSegmentOutput, LogPositions, ReceivedPages, RecordRequester, SegmentCore, SegmentOutput,
-    SegmentStartLsns, TransferStart,
+    SegmentStartLsns, SuspectedLoss, TransferStart,
 };
 pub use segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
 pub use served_page::{DecompressFn, PageParts, decode_served_page};

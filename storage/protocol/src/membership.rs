@@ -153,6 +153,10 @@ pub struct MembershipCore {
     reported_epochs: BTreeMap<Address, MembershipEpoch>,
     /// The segments that have offered to count as full ones since the last scan, each with its membership epoch.
     substitution_offers: BTreeMap<Address, MembershipEpoch>,
+    /// For each group in which a tail has made an offer: a PGCL that its full segments must reach, and since when.
+    lag_marks: BTreeMap<PgId, (Lsn, u64)>,
+    /// The segments whose last status said that they are damaged.
+    damaged_segments: BTreeSet<Address>,
     changes: BTreeMap<PgId, MembershipChange>,
     /// The unused segment IDs that were allocated from the metadata store. The next tick assigns them to new segments.
     allocated_segment_ids: Range<u64>,
@@ -192,6 +196,8 @@ impl MembershipCore {
             reappeared_segments: Vec::new(),
             reported_epochs: BTreeMap::new(),
             substitution_offers: BTreeMap::new(),
+            lag_marks: BTreeMap::new(),
+            damaged_segments: BTreeSet::new(),
             changes: BTreeMap::new(),
             allocated_segment_ids: 0..0,
             segment_ids_needed: 0,
@@ -268,6 +274,8 @@ impl MembershipCore {
                 if before.unwrap_or(MembershipEpoch::new(1)) != status.membership_epoch {
                     self.ticks_until_next_scan = 0;
                 }
+                self.damaged_segments.remove(&from);
+                self.damaged_segments.extend((!status.is_undamaged).then_some(from));
                 if status.request == SUBSTITUTION_OFFER_ID {
                     self.substitution_offers.insert(from, status.membership_epoch);
                 }
@@ -493,6 +501,8 @@ impl MembershipCore {
     fn finish_change(&mut self, pg: PgId, membership: Arc<Membership>) {
         let has_left = |address: &Address| membership.member(address.segment).is_none();
         self.lost_segments.extract_if(Address::all_in_group(pg), has_left).for_each(drop);
+        self.damaged_segments.extract_if(Address::all_in_group(pg), has_left).for_each(drop);
+        self.lag_marks.remove(&pg);
         self.reported_epochs
             .extract_if(Address::all_in_group(pg), |address, _| has_left(address))
             .for_each(drop);

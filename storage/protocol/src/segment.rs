@@ -88,8 +88,10 @@ pub struct SegmentCore {
     /// The lowest read point as of which pages are sent to peers. Stored pages may have passed any lower one.
     min_transfer_read_point: Lsn,
     tail_state: tail::TailState,
+    supplier_search: Option<suppliers::SupplierSearch>,
     health: LogHealth,
     is_undamaged: bool,
+    loss_inquiry: Option<alloc::boxed::Box<losses::LossInquiry>>,
     is_out_of_space: bool,
     /// Whether the segment rejects records that leave a gap. It does so when its log has no space for the records that
     /// would close the gap.
@@ -126,8 +128,10 @@ impl SegmentCore {
             transfer_receiver: TransferReceiver::default(),
             min_transfer_read_point: Lsn::ZERO,
             tail_state: tail::TailState::default(),
+            supplier_search: None,
             health: LogHealth::Running,
             is_undamaged: true,
+            loss_inquiry: None,
             is_out_of_space: false,
             rejects_records_after_gap: false,
             outputs: VecDeque::new(),
@@ -231,6 +235,9 @@ impl SegmentCore {
             return self.reject(from, RequestId::new(0), reason);
         }
         self.writer_connection = Some(from);
+        if let Some(inquiry) = &mut self.loss_inquiry {
+            inquiry.writer_tail.get_or_insert(append.pg_tail);
+        }
         self.record_received_lsns(&append);
         self.join_if_caught_up();
         match append.batch {
@@ -294,7 +301,10 @@ impl SegmentCore {
         if epochs.membership > installed {
             return Err(RejectReason::NeedMembership { installed });
         }
-        if self.is_removed_from_group() { Err(RejectReason::UnknownSegment) } else { Ok(()) }
+        if self.is_removed_from_group() {
+            return Err(RejectReason::UnknownSegment);
+        }
+        if self.loss_inquiry.is_some() { self.check_lost_promises(epochs) } else { Ok(()) }
     }
 
     /// Accepts missing records from a peer or a recovery.
@@ -412,15 +422,11 @@ impl SegmentCore {
         }
     }
 
-    /// Whether the segment has accepted an `Append` since it was restored.
-    pub fn has_heard_from_writer(&self) -> bool {
-        self.writer_connection.is_some()
-    }
-
     /// Sets whether all durable records and page images can be read back. If not, the segment does not count in a
     /// recovery's quorum until it is repaired.
     pub fn set_undamaged(&mut self, clean: bool) {
         self.is_undamaged = clean;
+        self.loss_inquiry.take_if(|_| clean);
     }
 
     /// Sets whether the disk has no space for records. The segment's control state (its epochs and membership) is still
@@ -482,6 +488,8 @@ impl SegmentCore {
 }
 
 mod images;
+mod losses;
+pub use losses::SuspectedLoss;
 mod membership;
 mod outputs;
 mod persistence;
@@ -493,4 +501,5 @@ pub use outputs::{
 };
 mod reads;
 mod substitution;
+mod suppliers;
 mod tail;

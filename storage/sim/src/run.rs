@@ -108,6 +108,7 @@ fn fault_plan(seed: u64, options: &Options) -> FaultPlan {
             Some(
                 Script::FullSegmentsDown
                     | Script::Substitution
+                    | Script::FullSegmentLags
                     | Script::LongAbsence
                     | Script::WrongBitInSubstitute
             )
@@ -119,6 +120,9 @@ fn fault_plan(seed: u64, options: &Options) -> FaultPlan {
         (plan.has_spare_hosts, plan.has_tail_segments) =
             (true, plan.has_tail_segments || !seed.is_multiple_of(3));
     }
+    if options.script == Some(Script::SlowRefill) {
+        plan.has_tail_segments |= seed.is_multiple_of(2);
+    }
     if options.script == Some(Script::SlowLinksAndDisks) {
         plan.slowdown_factor = 100;
     }
@@ -127,10 +131,19 @@ fn fault_plan(seed: u64, options: &Options) -> FaultPlan {
     plan.has_large_volume = options.has_large_volume;
     plan.has_long_outages |= matches!(
         options.script,
-        Some(Script::Substitution | Script::LongAbsence | Script::SlowRefill | Script::WrongBitInSubstitute)
+        Some(
+            Script::Substitution
+                | Script::FullSegmentLags
+                | Script::LongAbsence
+                | Script::SlowRefill
+                | Script::WrongBitInSubstitute
+        )
     );
     if plan.has_long_outages
-        || matches!(options.script, Some(Script::NodesDownWhileLogsWrap | Script::LastCopyLeaves))
+        || matches!(
+            options.script,
+            Some(Script::NodesDownWhileLogsWrap | Script::LastCopyLeaves | Script::LastCopyIsDisplaced)
+        )
     {
         (plan.has_cold_pages, plan.has_small_logs) = (true, true);
     }

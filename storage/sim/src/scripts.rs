@@ -79,8 +79,14 @@ pub enum Script {
     Substitution,
     /// A full segment is replaced while it is away and the others have lost pages. It then returns.
     LastCopyLeaves,
-    /// A damaged host never starts again, and no spare replaces it.
+    /// The same, but the returning host is to get a new segment of each group at once.
+    LastCopyIsDisplaced,
+    /// A host loses every copy of its state, so that it refuses to start. No spare replaces it.
     HostLostForGood,
+    /// Two hosts lose their slots. They must serve again, and are then needed for the write quorum.
+    SlotsLost,
+    /// A full segment answers its peers, but gets no records or pages until a tail has substituted for it.
+    FullSegmentLags,
 }
 
 impl Script {
@@ -109,7 +115,10 @@ impl Script {
         Script::WrongBitInSubstitute,
         Script::Substitution,
         Script::LastCopyLeaves,
+        Script::LastCopyIsDisplaced,
         Script::HostLostForGood,
+        Script::SlotsLost,
+        Script::FullSegmentLags,
     ];
 
     /// The scripts that damage page stores.
@@ -122,8 +131,9 @@ impl Script {
 
     /// The scripted scenarios that use twelve hosts, six of which are spares. For two thirds of the random seeds, their
     /// volume has tail (log-only) segments.
-    pub const SCRIPTS_WITH_SPARES: [Script; 5] = [
+    pub const SCRIPTS_WITH_SPARES: [Script; 6] = [
         Script::LastCopyLeaves,
+        Script::LastCopyIsDisplaced,
         Script::ZonePlusOneLost,
         Script::ThreeAbandonedNodesReturn,
         Script::FourAbandonedNodesReturn,
@@ -157,6 +167,9 @@ impl Script {
             Script::WrongBitInSubstitute => "wrong-bit-in-substitute",
             Script::Substitution => "substitution",
             Script::LastCopyLeaves => "last-copy-leaves",
+            Script::LastCopyIsDisplaced => "last-copy-displaced",
+            Script::SlotsLost => "slots-lost",
+            Script::FullSegmentLags => "full-segment-lags",
         }
     }
 }
@@ -206,6 +219,9 @@ impl World {
             Script::WrongBitInSubstitute => self.run_damaged_substitute_script(),
             Script::Substitution => self.run_substitution_script(),
             Script::LastCopyLeaves => self.replace_last_copy(),
+            Script::LastCopyIsDisplaced => self.displace_last_copy(),
+            Script::SlotsLost => self.lose_slots(),
+            Script::FullSegmentLags => self.run_lagging_full_segment_script(),
             Script::HostLostForGood => self.lose_host_for_good(),
         }
     }

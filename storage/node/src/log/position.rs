@@ -51,7 +51,7 @@ impl LogGeneration {
 pub struct LogEnd {
     /// The last generation that was started.
     pub generation: LogGeneration,
-    /// Whether that generation may get more blocks. It gets none after the log has been opened again.
+    /// Whether that generation may get more blocks. A start normally ends it.
     pub is_writable: bool,
     /// How many blocks each node has flushed in that generation, if it is writable.
     pub blocks_per_node: [u32; MAX_NODES_PER_LOG],

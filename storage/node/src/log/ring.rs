@@ -134,7 +134,7 @@ pub(super) struct ChunkRing<D> {
     pub file_creation_count: usize,
     pub next_generation: LogGeneration,
     pub cursor: WriteCursor,
-    /// Whether the newest log chunk was started since the log was opened. Only such a chunk can be appended to.
+    /// Whether the newest log chunk was started or resumed since the log was opened. Only such a chunk can be appended to.
     pub is_writable: bool,
     pub has_failed: bool,
     /// Whether the last attempt to create a file failed for lack of space.
@@ -484,7 +484,7 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().chunks.iter().next_back().map(|chunk| chunk.generation)
     }
 
-    /// Whether a generation has been started since the log was opened.
+    /// Whether a generation has been started or resumed since the log was opened.
     pub fn is_writable(&self) -> bool {
         self.ring.borrow().is_writable
     }

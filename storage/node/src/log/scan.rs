@@ -7,8 +7,8 @@
 //!
 //! The scan does not stop at the first bad sector. The next block may be another node's copy of the same records, and
 //! no block records that the last batch before a crash was flushed. So it continues sector by sector to the end of the
-//! chunk. It cannot find stale data, because it rejects blocks of other generations, and a generation is never appended
-//! to after the log is reopened.
+//! chunk. It cannot find stale data, because it rejects blocks of other generations, and a generation is appended to
+//! after a restart only once the rest of its chunk has been erased.
 
 use std::borrow::Cow;
 use std::ops::Range;

@@ -107,6 +107,7 @@ impl<S: Storage> Shard<S> {
                 self.request_repair_pages(round);
                 self.probe_peers_for_pages();
                 self.probe_successors(round);
+                self.continue_handovers(round);
             }
             CatchUpAction::WakeBackgroundWorker => self.background_loop_wakeup.set(),
         }

@@ -4,6 +4,7 @@
 //! code here runs in the read loop, and materialises the pages one message ahead.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -23,6 +24,8 @@ use crate::pages::transfer::to_stored_page;
 /// The maximum number of pages in one message of a page transfer. The number is also limited to an eighth of the page
 /// cache's size.
 const MAX_MESSAGE_PAGES: usize = 128;
+/// The maximum number of pages in a transfer's first message. That is also the offer, whose pages are often discarded.
+const MAX_OFFERED_PAGES: usize = 4;
 /// The maximum number of pages in one message that must be materialised by applying log records, which is much slower
 /// than reading an image.
 const MAX_MATERIALIZED_PAGES_PER_MESSAGE: usize = 32;
@@ -103,6 +106,7 @@ impl<S: Storage> Shard<S> {
         };
         let Some(message) = made.filter(|_| !self.is_log_only(request.to.pg)) else { return Ok(()) };
         let next_page = message.next_page;
+        self.update_counters(|counters| counters.peer_images_sent += message.images.len() as u64);
         self.outgoing.borrow_mut().push(to, Message::TransferredPages(message));
         self.handle_catch_up_event(CatchUpEvent::PagesSent(TransferId::from_message(&request)));
         self.deliver_outgoing();
@@ -146,8 +150,8 @@ impl<S: Storage> Shard<S> {
         offer: &TransferredPages,
     ) -> Result<Option<(Vec<StoredPage>, Option<PageId>)>, ShardError> {
         let (pg, node) = (offer.to.pg, &self.nodes[slot]);
-        let Some(end) =
-            node.segments.borrow().get(&offer.from).map(|core| core.control_state().page_range().end)
+        let Some(Range { start, end }) =
+            node.segments.borrow().get(&offer.from).map(|core| core.control_state().page_range())
         else {
             return Ok(None);
         };
@@ -169,7 +173,8 @@ impl<S: Storage> Shard<S> {
         pages.extend(in_log.range(offer.first_page..).take_while(|page| page.get() < stop));
         pages.sort();
         pages.dedup();
-        let most_pages = (self.options.cached_pages / 8).clamp(1, MAX_MESSAGE_PAGES);
+        let limit = if first == start { MAX_OFFERED_PAGES } else { MAX_MESSAGE_PAGES };
+        let most_pages = (self.options.cached_pages / 8).clamp(1, limit);
         let mut images = Vec::with_capacity(most_pages.min(pages.len()));
         let (mut made_count, mut rest) = (0, &pages[..]);
         while let Some(next) = rest.first() {

@@ -10,7 +10,7 @@ use super::create::store_file_name;
 use super::pending::SlotWrite;
 use super::segment_restore::restore_segments;
 use super::store_commits::required_sequence;
-use super::{Node, Shard, ShardIdentity, ShardOptions};
+use super::{Node, RESERVED_CHUNKS, Shard, ShardIdentity, ShardOptions};
 use crate::error::ShardError;
 use crate::inbox::{OutboundTransport, ShardHandle};
 use crate::log::batch_directory::decode_batches;
@@ -34,7 +34,7 @@ pub(super) enum SlotHealth {
 
 impl<S: Storage> Shard<S> {
     /// Opens a shard. No records are replayed: page images, indexes and saved LSNs are used as they are, and the
-    /// volume's recovery decides which of the newest records are valid. The log is not written, and needs no space.
+    /// volume's recovery decides which of the newest records are valid. The log needs no space.
     ///
     /// # Errors
     /// `NotFound`, `DiskFull`, or when the storage fails or is so damaged that no node's state can be read.
@@ -50,7 +50,11 @@ impl<S: Storage> Shard<S> {
         }
         shard.check_unreplicated_segments()?;
         shard.create_slots_if_missing().await?;
-        // This slot ends the last generation. Its chunk may then be sealed and retired, even if its last write is torn.
+        if slot_health == SlotHealth::Intact && shard.is_log_reserve_in_use() {
+            shard.log.resume_last_generation().await?;
+        }
+        // Otherwise this slot ends the last generation. Its chunk may then be sealed and retired, even if its last write
+        // is torn.
         shard.write_slot(&SlotWrite::default()).await?;
         if slot_health == SlotHealth::NotCreated {
             let identity = shard.identity.borrow().clone();
@@ -91,7 +95,7 @@ impl<S: Storage> Shard<S> {
             nodes.push(open_node(&*storage, &identity, slot, &memories, &options, placeholder_prefix).await?);
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
-        restore_segments(&log, &mut scanned, &nodes, &memories).await?;
+        restore_segments(&log, &mut scanned, &nodes, &memories, slots.unrepaired.get().promises).await?;
         let shard =
             Self { slots, ..Self::assemble(storage, log, nodes, options, identity, handle, outbound) };
         for node in &shard.nodes {
@@ -108,6 +112,20 @@ impl<S: Storage> Shard<S> {
             (true, true) => SlotHealth::Lost,
         };
         Ok((shard, slot_health))
+    }
+
+    /// Whether the last process has begun a chunk of the reserve. The rest of that chunk must not be given up, or a few
+    /// crashes would leave no space for the records that free the disk. A file that was free still looks like a chunk.
+    fn is_log_reserve_in_use(&self) -> bool {
+        let reusable = self
+            .log
+            .full_chunks()
+            .iter()
+            .rev()
+            .skip(1)
+            .filter(|chunk| self.is_fully_coalesced(chunk))
+            .count();
+        self.log.free_chunk_count() + reusable < RESERVED_CHUNKS
     }
 
     /// Fails unless the shard has peers elsewhere, which know the promises that all its nodes may have lost.

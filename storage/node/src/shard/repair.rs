@@ -9,6 +9,7 @@ use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SegmentCore, SharedBytes};
 
 use super::Shard;
+use super::handover::Handovers;
 use super::lost_stores::LostStoreState;
 use super::materialise::MaterialiseError;
 use super::passing_faults::PassingFaults;
@@ -33,6 +34,7 @@ pub(super) struct RepairState {
     pub(super) peer_repairs: RefCell<PeerRepairs>,
     pub(super) lost_stores: RefCell<LostStoreState>,
     pub(super) passing_faults: PassingFaults,
+    pub(super) handovers: Handovers,
     /// Whether a retired segment may have learnt that its pages are not needed any more.
     pub(super) is_release_due: Cell<bool>,
     /// The periodic tick in which the stores' unknown pages were last looked for in the other stores.
@@ -180,18 +182,25 @@ impl<S: Storage> Shard<S> {
         self.remove_replaced_stores().await?;
         self.release_retired_segments().await?;
         self.mark_repaired_segments_clean();
-        self.record_repair_of_lost_slot().await;
+        self.record_repair_of_losses().await;
         Ok(())
     }
 
-    /// Once all segments have been repaired after the loss of a slot, writes a slot that says so.
-    async fn record_repair_of_lost_slot(&self) {
+    /// Once all of a node's segments have been repaired after a start has found a loss, writes a slot that says so.
+    async fn record_repair_of_losses(&self) {
+        let before = self.slots.unrepaired.get();
+        if before.is_empty() {
+            return;
+        }
         let is_repaired =
             |core: &SegmentCore| core.is_removed_from_group() || core.status(RequestId::new(0)).is_undamaged;
-        if self.slots.has_unrepaired_loss.get()
-            && self.nodes.iter().all(|node| node.segments.borrow().values().all(is_repaired))
-        {
-            self.slots.has_unrepaired_loss.set(false);
+        let mut left = before;
+        for (slot, node) in self.nodes.iter().enumerate() {
+            left.corrupt_nodes &= !(u8::from(node.segments.borrow().values().all(is_repaired)) << slot);
+        }
+        left.promises &= left.corrupt_nodes != 0;
+        if left != before {
+            self.slots.unrepaired.set(left);
             self.log_page_store_commit_numbers().await;
         }
     }
@@ -344,10 +353,8 @@ impl<S: Storage> Shard<S> {
                 let is_told = positions.volume_epoch == core.control_state().volume_epoch;
                 let is_complete = is_told && core.scl() >= positions.pg_tail;
                 let is_alone = self.nodes.len() == 1 && core.control_state().membership.members().len() > 1;
-                // An outdated state is consistent in itself. Only a writer can confirm its epochs.
-                let may_be_outdated = self.slots.has_unrepaired_loss.get() && !core.has_heard_from_writer();
-                if is_current && !may_be_outdated && !behind && !core.has_gap() && (is_complete || !is_alone)
-                {
+                let is_confirmed = is_current && !core.suspects_loss() && (is_complete || !is_alone);
+                if (is_confirmed || core.is_loss_refuted_by_peers()) && !behind && !core.has_gap() {
                     core.set_undamaged(true);
                     self.update_counters(|counters| counters.damage_repaired += 1);
                 }

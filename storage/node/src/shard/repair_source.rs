@@ -77,6 +77,12 @@ impl<S: Storage> Shard<S> {
                 Err(_) => reply = RepairReply::default(),
             }
         }
+        // A request begins with a page that the peer lacks, unless it names no LSN and only asks for `has_all_pages`.
+        if reply.ranges.first().is_some_and(|first| first.start == request.pages.start)
+            && request.min_lsn > Lsn::ZERO
+        {
+            self.repairs.handovers.on_pages_fetched(read.to.pg);
+        }
         self.outgoing.borrow_mut().push(to, Message::PageReply(reply.to_page_reply(read.to)));
         Ok(())
     }

@@ -7,17 +7,15 @@
 use std::rc::Rc;
 
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, PgId};
+use redoubt_page::PgId;
 use redoubt_protocol::{Address, GapRequest, Message, RepairReply, RepairSource, SegmentCore, SegmentId};
 
-use super::peer_repair::{Peer, full_peers};
+use super::handover::ROUNDS_PER_PROBE;
+use super::peer_repair::full_peers;
 use super::{Node, Shard};
 use crate::error::ShardError;
 use crate::pages::staging::StagedUpdates;
 use crate::pages::store::key_for_trimmed_lsn;
-
-/// A retired segment that keeps its pages asks the members about theirs once in this many gossip rounds.
-const ROUNDS_PER_PROBE: u64 = 4;
 
 impl<S: Storage> Shard<S> {
     /// Whether a segment has left its group, but still keeps its pages. Nodes that share a shard never remove any.
@@ -40,18 +38,12 @@ impl<S: Storage> Shard<S> {
         for core in self.nodes[0].segments.borrow().values().filter(|core| self.keeps_retired_pages(core)) {
             let control = core.control_state();
             let own = control.address;
-            let first_page = control.page_range().start;
+            self.ask_for_completeness(core, &Vec::from_iter(full_peers(core).copied()));
             self.repairs.is_release_due.update(|is_due| is_due || self.has_successor_all_pages(core));
             for peer in full_peers(core) {
                 let Some(connection) = self.outbound_transport.peer_connection(peer.node, own.pg) else {
                     continue;
                 };
-                self.request_pages(
-                    own.pg,
-                    first_page..first_page + 1,
-                    Lsn::ZERO,
-                    Peer::Segment(peer.segment),
-                );
                 // This asks for no record. The peer responds if it has a newer membership.
                 let ask = GapRequest {
                     to: Address { segment: peer.segment, ..own },

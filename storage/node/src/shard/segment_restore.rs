@@ -5,7 +5,9 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::Lsn;
-use redoubt_protocol::{NodeId, RecordBatch, SegmentCore, SegmentId, SegmentStartLsns, SharedBytes};
+use redoubt_protocol::{
+    NodeId, RecordBatch, SegmentCore, SegmentId, SegmentStartLsns, SharedBytes, SuspectedLoss,
+};
 
 use super::Node;
 use crate::error::ShardError;
@@ -27,6 +29,7 @@ pub(super) async fn restore_segments<S: Storage>(
     scanned: &mut Vec<ScannedChunk>,
     nodes: &[Node<S>],
     recovered: &[RecoveredNode],
+    may_have_lost_promises: bool,
 ) -> Result<(), ShardError> {
     let mut restoring: Vec<RestoringSegments> = nodes
         .iter()
@@ -57,6 +60,11 @@ pub(super) async fn restore_segments<S: Storage>(
         for (segment, RestoringSegment { mut core, applied_lsn, is_valid }) in segments {
             core.on_coalesced(applied_lsn.min(core.max_coalescible_lsn()));
             core.set_undamaged(is_valid);
+            if may_have_lost_promises {
+                core.suspect_loss(SuspectedLoss::Promises);
+            } else if !is_valid && nodes.len() == 1 {
+                core.suspect_loss(SuspectedLoss::Records);
+            }
             core.set_log_only(store.is_log_only(segment));
             core.set_saved_transfer(store.saved_transfer(segment));
             while core.poll_output().is_some() {}

@@ -13,6 +13,8 @@ use super::{RESERVED_CHUNKS, Shard};
 
 /// A tail segment substitutes for an absent full segment once the shard has set aside this many times the log's size.
 const LOG_SIZES_BEFORE_SUBSTITUTION: usize = 8;
+/// The same for a full segment that answers but lags. It is probably fetching pages, which a substitute would only delay.
+const LOG_SIZES_BEFORE_LAG_IS_EXCESSIVE: usize = 2 * LOG_SIZES_BEFORE_SUBSTITUTION;
 /// The number of free chunks with which a shard accepts records without waiting: the reserve, the next chunk, and a
 /// spare one.
 const MIN_FREE_CHUNKS: usize = RESERVED_CHUNKS + 2;
@@ -67,10 +69,19 @@ impl<S: Storage> Shard<S> {
 
     /// Whether tail segments should stop waiting for their absent full segments, and fetch the pages themselves.
     pub(super) fn has_set_aside_too_much(&self) -> bool {
+        self.is_beyond_patience(LOG_SIZES_BEFORE_SUBSTITUTION)
+    }
+
+    /// Whether tail segments should stop waiting for the full segments that lag, too.
+    pub(super) fn is_lag_excessive(&self) -> bool {
+        self.is_beyond_patience(LOG_SIZES_BEFORE_LAG_IS_EXCESSIVE)
+    }
+
+    fn is_beyond_patience(&self, log_sizes: usize) -> bool {
         let excess_bytes = self.log.bytes_beyond_size();
         let free_bytes = self.storage.disk_reserve().and_then(|reserve| reserve.free_bytes());
         self.is_log_full()
-            || excess_bytes >= LOG_SIZES_BEFORE_SUBSTITUTION as u64 * self.options.log_bytes
+            || excess_bytes >= log_sizes as u64 * self.options.log_bytes
             || free_bytes.is_some_and(|free_bytes| free_bytes < excess_bytes)
     }
 

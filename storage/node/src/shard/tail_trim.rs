@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
-use redoubt_protocol::{CatchUpEvent, SegmentCore, SegmentId, Status};
+use redoubt_protocol::{CatchUpEvent, LocalSegments, SegmentCore, SegmentId, Status};
 
 use super::Shard;
 use crate::error::ShardError;
@@ -44,10 +44,8 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn on_peer_status(&self, status: &Status) {
-        self.with_single_node_segment(status.from.pg, |core| {
-            core.on_peer_status(status);
-            self.schedule_trim_if_useful(core);
-        });
+        self.visit_group(status.from.pg, &mut |core| core.on_peer_status(status));
+        self.with_single_node_segment(status.from.pg, |core| self.schedule_trim_if_useful(core));
     }
 
     /// Tells a stalled tail segment whether the disk lets it wait any longer for another tail to substitute.
@@ -55,6 +53,7 @@ impl<S: Storage> Shard<S> {
         let free_bytes = self.storage.disk_reserve().and_then(|reserve| reserve.free_bytes());
         let is_short = free_bytes.is_some_and(|free_bytes| free_bytes < self.log.bytes_beyond_size() / 2);
         core.set_must_substitute(is_short || self.is_log_full());
+        core.set_lag_excessive(self.is_lag_excessive());
         self.schedule_trim_if_useful(core);
     }
 
@@ -115,6 +114,7 @@ impl<S: Storage> Shard<S> {
         let (upto, pg) = (core.trimmable_lsn()?, core.control_state().address.pg);
         let contained = self.applied_lsn(0, pg);
         let highest = self.log.full_chunks().iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1)).max();
-        (upto > contained && (core.is_tail_segment_stalled() || highest > Some(contained))).then_some(upto)
+        let is_due = upto > contained && (core.is_tail_segment_stalled() || highest > Some(contained));
+        (is_due && self.may_become_log_only(core)).then_some(upto)
     }
 }

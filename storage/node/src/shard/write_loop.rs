@@ -119,7 +119,7 @@ impl<S: Storage> Shard<S> {
             }
             if self.is_reclaim_due()
                 || self.has_bulk_loaded_pages_to_store()
-                || self.slots.has_unrepaired_loss.get()
+                || !self.slots.unrepaired.get().is_empty()
             {
                 self.background_loop_wakeup.set();
             }
@@ -272,6 +272,10 @@ impl<S: Storage> Shard<S> {
             || creating.iter().any(is_overtaken)
         {
             return self.reject_unknown_segment(from, create.to);
+        }
+        // The request gets no response, and is repeated.
+        if !self.may_displace_segment(&create) {
+            return;
         }
         self.writes.pending_writes.borrow_mut().push_new_segment(slot, control.clone());
         creating.push(PendingSegmentCreation { create, control, requesters: vec![from] });

@@ -5,6 +5,7 @@ mod control_state;
 mod held_groups;
 mod log_bytes;
 mod log_recycling;
+mod lone_node;
 mod lost_stores;
 mod nodes;
 mod page_store;

@@ -1,21 +1,13 @@
 //! Tests that promises and store commits need no space in the log, and that the slots protect them.
 
-use std::rc::Rc;
-
-use redoubt_crash_sim::CrashSimStorage;
 use redoubt_io::Storage;
-use redoubt_node::{
-    OutboundTransport, SLOTS_FILE_NAME, SalvagedShard, SalvagedVolume, Shard, ShardError, ShardHandle,
-    ShardOptions,
-};
-use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
-use redoubt_protocol::{
-    Address, Append, Epochs, Message, RequestId, SenderId, StatusRequest, USE_DISK_RESERVE_REQUEST_ID,
-};
+use redoubt_node::{SLOTS_FILE_NAME, SalvagedShard, SalvagedVolume, ShardError};
+use redoubt_page::Lsn;
+use redoubt_protocol::USE_DISK_RESERVE_REQUEST_ID;
 
 use crate::log_recycling::LONG_ITEM_BYTES;
-use crate::nodes::{CollectingOutbound, ShardHarness, all_nodes};
-use crate::poll::{expect_ready, poll_once};
+use crate::nodes::{ShardHarness, all_nodes};
+use crate::poll::expect_ready;
 
 const BLOCK_BYTES: usize = 4096;
 
@@ -89,12 +81,43 @@ fn a_log_without_a_free_byte_is_freed() {
     nodes.restart(0);
     let before = log_files(&nodes).len();
     (0..10).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
-    assert!(nodes.counters().chunks_recycled >= 5, "{:?}", nodes.counters());
+    // The last chunk is still being written, and the one before it is within the coalescing threshold.
+    assert_eq!((nodes.counters().chunks_recycled, nodes.counters().chunks_in_use), (4, 2));
     assert!(log_files(&nodes).len() <= before);
     nodes.copy_missing_record(nodes.vdl());
     assert_eq!(nodes.scl(0), nodes.last_lsn);
     nodes.restart(1);
     (0..3).for_each(|page| nodes.check_page(0, page));
+}
+
+#[test]
+fn crashes_during_a_recovery_do_not_use_up_the_reserve() {
+    for local_count in [1, 6] {
+        let mut nodes = ShardHarness::with_local_nodes(6, local_count);
+        nodes.storage.set_max_log_files(Some(6));
+        fill_log(&mut nodes);
+        (0..12).for_each(|page| nodes.append_record(page % 3, LONG_ITEM_BYTES, &[], false));
+        for epoch in 3..16 {
+            // Every copy is torn by a crash first.
+            for is_torn in [true, false] {
+                nodes.restart(epoch);
+                nodes.seal(epoch, &all_nodes());
+                assert!(nodes.status(0).is_undamaged);
+                if is_torn {
+                    nodes.storage.pause_flushes();
+                }
+                nodes.copy_missing_record(Lsn::ZERO);
+            }
+        }
+        nodes.restart(0);
+        let status = nodes.status(0);
+        assert_eq!(
+            (status.scl, status.is_undamaged, nodes.counters().chunks_in_use),
+            (nodes.last_lsn, true, 5)
+        );
+        nodes.write_history(&all_nodes());
+        (0..3).for_each(|page| nodes.check_page(0, page));
+    }
 }
 
 #[test]
@@ -176,80 +199,20 @@ fn a_lost_slot_is_noticed_and_the_pages_can_be_salvaged() {
     assert!(nodes.storage.durable_contents(SLOTS_FILE_NAME).is_none());
 }
 
-/// The transport of a shard whose peers are elsewhere, and cannot be reached.
-struct RemoteOutbound(CollectingOutbound);
-
-impl OutboundTransport for RemoteOutbound {
-    fn deliver(&self, to: SenderId, messages: &mut Vec<Message>) {
-        self.0.deliver(to, messages);
-    }
-
-    fn has_remote_peers(&self) -> bool {
-        true
-    }
-}
-
-/// Restarts a shard that has peers elsewhere, sends it `message`, and returns whether the segment is then undamaged.
-fn is_undamaged_after_restart(storage: &CrashSimStorage, to: Address, message: Option<Message>) -> bool {
-    storage.kill(0);
-    let handle = ShardHandle::new();
-    let sent = CollectingOutbound::default();
-    let options = ShardOptions { log_bytes: 6 << 20, chunk_bytes: 1 << 20, ..ShardOptions::default() };
-    let opening = Shard::open(
-        Rc::new(storage.clone()),
-        options,
-        handle.clone(),
-        Box::new(RemoteOutbound(sent.clone())),
-    );
-    let mut running = Box::pin(async move { opening.await?.run().await });
-    let request = Message::StatusRequest(StatusRequest { to, request: RequestId::new(0) });
-    for message in [None, message, Some(request)] {
-        if let Some(message) = message {
-            handle.send(SenderId::new(1), message);
-        }
-        for _ in 0..300 {
-            assert!(poll_once(running.as_mut()).is_pending());
-        }
-    }
-    let responses = sent.0.take();
-    let status = responses.iter().rev().find_map(|response| match response {
-        Message::Status(status) => Some(status.is_undamaged),
-        _ => None,
-    });
-    status.expect("a status")
-}
-
 #[test]
-fn a_node_with_a_lost_slot_is_damaged_until_it_hears_from_a_writer() {
-    let mut nodes = ShardHarness::with_local_nodes(6, 1);
-    // The next chunk begins with the current state, so nothing but the lost slot has the promise.
-    nodes.restart(0);
-    nodes.append_record(1, 100, &[0], true);
-    let to = nodes.status(0).from;
-    nodes.seal(3, &[0]);
-    expect_ready(nodes.storage.remove(SLOTS_FILE_NAME)).expect("removed");
-    for _ in 0..2 {
-        assert!(!is_undamaged_after_restart(&nodes.storage, to, None));
-    }
-    let epochs = Epochs { volume: VolumeEpoch::new(2), membership: MembershipEpoch::new(1) };
-    let vdl = nodes.last_lsn;
-    let append = Append { to, epochs, vdl, pg_tail: vdl, read_floor: Lsn::ZERO, batch: None };
-    assert!(is_undamaged_after_restart(&nodes.storage, to, Some(Message::Append(append))));
-    assert!(is_undamaged_after_restart(&nodes.storage, to, None));
-}
-
-#[test]
-fn a_slot_reveals_the_loss_of_the_last_log_write() {
-    for is_sealed in [false, true] {
-        let mut nodes = ShardHarness::with_local_nodes(6, 1);
+fn a_slot_reveals_the_loss_of_the_last_log_write_at_every_start() {
+    for (is_sealed, local_count) in [(false, 1), (true, 1), (true, 6)] {
+        let mut nodes = ShardHarness::with_local_nodes(6, local_count);
         let before = log_files(&nodes).swap_remove(0);
-        nodes.append_record(1, 100, &[0], true);
+        nodes.append_record(1, 100, &all_nodes(), true);
         if is_sealed {
-            nodes.seal(3, &[0]);
+            nodes.seal(3, &all_nodes());
         }
         nodes.storage.damage("log/chunk-00000", 0, &before);
-        nodes.restart(0);
-        assert_eq!(nodes.status(0).is_undamaged, !is_sealed);
+        for seed in 0..3 {
+            nodes.restart(seed);
+            assert_eq!(nodes.status(0).is_undamaged, !is_sealed);
+        }
     }
 }
 

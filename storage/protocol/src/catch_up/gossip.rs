@@ -95,7 +95,7 @@ impl Gossip {
         }
         self.visit_active_segments(now_ms, local, |gossip, core| {
             invite_transfer_donors(core, local, actions);
-            send_tail_segment_requests(now_ms, core, local, actions);
+            send_periodic_requests(now_ms, core, local, actions);
             if may_request_records(core) {
                 let is_probe = is_probe_due && gossip.is_scl_unchanged(core);
                 if is_probe || is_missing_records(core) {
@@ -139,6 +139,7 @@ impl Gossip {
                     && (is_missing_records(core)
                         || core.is_receiving_pages()
                         || core.must_query_full_segments()
+                        || core.must_ask_about_loss()
                         || core.has_substitution_offer()
                         || core.is_full_segment_without_pages())
                 {
@@ -166,7 +167,9 @@ impl Gossip {
     ) {
         let request = self.requests.entry(core.control_state().address.segment).or_default();
         let Some(turn) = request.next_peer_index(now_ms, core.first_missing_records().0) else { return };
-        let peer = select_peer(core, turn, local);
+        let suppliers = core.record_suppliers();
+        let peer = select_among_peers(core, turn, local, |peer| suppliers.contains(&peer))
+            .or_else(|| select_peer(core, turn, local));
         let for_gap = peer.and_then(|(_, peer)| core.gap_request(peer));
         if for_gap.is_none() || !is_missing_records(core) {
             request.backoff.cap_interval((MAX_PROBE_BACKOFF_MS / CATCH_UP_TICK_MS) as u32);
@@ -200,11 +203,19 @@ impl RecordRequest {
 
 /// Selects one of the segment's connected peers in other shards. Successive values of `turn` cycle through them.
 pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(SenderId, Address)> {
+    select_among_peers(core, turn, local, |_| true)
+}
+
+fn select_among_peers(
+    core: &SegmentCore,
+    turn: u64,
+    local: &dyn LocalSegments,
+    is_wanted: impl Fn(SegmentId) -> bool,
+) -> Option<(SenderId, Address)> {
     let own = core.control_state().address;
     let mut connected = Vec::new();
-    for member in
-        core.control_state().membership.members().iter().filter(|member| member.segment != own.segment)
-    {
+    let members = core.control_state().membership.members().iter();
+    for member in members.filter(|member| member.segment != own.segment && is_wanted(member.segment)) {
         if let Some(MessageRoute::Remote(origin)) = local.route(member.node, own.pg) {
             connected.push((origin, Address { pg: own.pg, segment: member.segment }));
         }
@@ -213,9 +224,8 @@ pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> 
     connected.get(index as usize).copied()
 }
 
-/// Sends the periodic requests of a tail segment (one that stores only records). The segment asks the full segments for
-/// their log positions. If it must temporarily replace a full segment, it also requests all pages.
-fn send_tail_segment_requests(
+/// Sends a segment's requests for its peers' statuses, and a substitute's requests for all pages.
+fn send_periodic_requests(
     now_ms: u64,
     core: &mut SegmentCore,
     local: &dyn LocalSegments,
@@ -224,7 +234,7 @@ fn send_tail_segment_requests(
     if core.is_tail_segment_stalled() {
         actions.push(CatchUpAction::TryTrimmingTail(core.control_state().address.pg));
     }
-    for (by_way_of, question) in core.take_tail_requests(now_ms) {
+    for (by_way_of, question) in core.take_periodic_requests(now_ms) {
         let route =
             by_way_of.map(MessageRoute::Remote).or_else(|| route_to_peer(core, question.address(), local));
         if let Some(MessageRoute::Remote(origin)) = route {

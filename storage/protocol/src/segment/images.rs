@@ -110,6 +110,10 @@ impl SegmentCore {
             return self.reject(from, RequestId::new(0), RejectReason::OutOfSpace);
         }
         let own = self.receiving_segment_state();
+        let is_offer = !own.is_tail_segment && !self.wants_saved_transfer();
+        if is_offer && message.last_group_record_lsn > own.scl && !self.record_suppliers().is_empty() {
+            return;
+        }
         match self.transfer_receiver.on_pages(&own, from, &message) {
             PageTransferAction::Ignore => {}
             PageTransferAction::Acknowledge => self.send_ack(from),
@@ -118,6 +122,7 @@ impl SegmentCore {
             PageTransferAction::SendDuePageRequests => self.request_next_images(),
             PageTransferAction::Stage { pages, start, progress, is_last } => {
                 let max_lsn = message.last_group_record_lsn;
+                self.begin_supplier_search();
                 // The segment can pass its pages on only as of a VDL that none of them exceeds.
                 if message.source == GapFillSender::Peer
                     && message.read_point > progress.read_point.max(self.received_positions.vdl)

@@ -1,6 +1,7 @@
 //! A segment's membership in its group: when it starts to count in quorums, and when it is retired.
 
 use super::*;
+use crate::ids::SegmentId;
 
 impl WriteMembership {
     /// Whether this message tells the segment that it was removed from its protection group. A peer sends such a notice
@@ -17,21 +18,41 @@ impl SegmentCore {
         self.durable_control.join_lsn().is_none()
     }
 
-    /// Whether the segment has been removed from its group, but has stored pages and has not been made log-only.
+    /// Whether the segment has stored pages and has not been made log-only, be it a member or not.
+    pub fn has_stored_pages(&self) -> bool {
+        !self.tail_state.is_log_only && self.coalesced_lsn > Lsn::ZERO
+    }
+
+    /// Whether the segment has been removed from its group, but still has stored pages.
     pub fn is_retired_with_pages(&self) -> bool {
         self.is_removed_from_group()
-            && !self.tail_state.is_log_only
-            && self.coalesced_lsn > Lsn::ZERO
+            && self.has_stored_pages()
             && !self.bugs.has(InjectedBug::RetiredPagesRemovedEarly)
     }
 
+    /// Returns the other members of the group.
+    pub(super) fn peers(&self) -> impl Iterator<Item = SegmentId> {
+        let members = self.durable_control.membership.members().iter().map(|member| member.segment);
+        members.filter(|peer| *peer != self.durable_control.address.segment)
+    }
+
+    /// Handles a peer's response to a status request.
+    pub fn on_peer_status(&mut self, status: &Status) {
+        if self.peers().any(|peer| peer == status.from.segment) {
+            self.note_answer_about_loss(status);
+            self.note_possible_supplier(status);
+            self.note_progress_of_peer(status);
+        }
+    }
+
     /// Builds a request that checks whether a peer still considers this segment a member of the protection group. While
-    /// the segment waits for a recovery to finish, it sends this instead of requesting missing records with
-    /// `gap_request`.
+    /// the segment waits for a recovery to finish or doubts its epochs, it sends this instead of requesting missing
+    /// records with `gap_request`.
     pub fn membership_probe(&self, peer: Address) -> Option<GapRequest> {
         let (from, epochs) = (self.durable_control.address.segment, self.durable_control.epochs());
-        let is_waiting =
-            self.durable_control.history.epoch() < epochs.volume && !self.is_removed_from_group();
+        let is_waiting = !self.is_removed_from_group()
+            && (self.durable_control.history.epoch() < epochs.volume
+                || self.check_lost_promises(epochs).is_err());
         is_waiting.then_some(GapRequest {
             to: peer,
             requesting_segment: from,

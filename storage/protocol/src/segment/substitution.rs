@@ -22,16 +22,31 @@ impl SegmentCore {
         self.tail_state.must_substitute = must_substitute;
     }
 
+    /// Sets whether a stalled tail segment has waited too long for the full segments that answer but lag.
+    pub fn set_lag_excessive(&mut self, is_excessive: bool) {
+        self.tail_state.is_lag_excessive = is_excessive;
+    }
+
     /// Whether this tail is one of those that substitute, one for each absent full segment. All tails rank themselves
     /// alike: first those in the absent segments' zones. Nobody substitutes while a segment is being replaced.
     pub(super) fn is_chosen_as_substitute(&self) -> bool {
         let membership = &self.durable_control.membership;
         let own = self.durable_control.address.segment;
+        let lags = |segment: SegmentId| {
+            membership.counts_as_full_segment(segment)
+                && self
+                    .tail_state
+                    .full_segment_lsns
+                    .get(&segment)
+                    .is_some_and(|held| *held <= self.coalesced_lsn)
+        };
         let is_absent = |segment: SegmentId| {
-            self.tail_state
-                .unanswered_rounds
-                .get(&segment)
-                .is_some_and(|rounds| *rounds >= ROUNDS_UNTIL_ABSENT)
+            self.tail_state.is_lag_excessive && lags(segment)
+                || self
+                    .tail_state
+                    .unanswered_rounds
+                    .get(&segment)
+                    .is_some_and(|rounds| *rounds >= ROUNDS_UNTIL_ABSENT)
         };
         let members = || membership.members().iter();
         let absent_zones: Vec<_> = members()

@@ -22,10 +22,12 @@ pub(super) struct TailState {
     /// For each peer, the number of status requests that were sent since its last response.
     pub(super) unanswered_rounds: BTreeMap<SegmentId, u32>,
     pub(super) must_substitute: bool,
+    /// Whether a full segment that answers, but lacks all the records that this tail keeps, counts as absent.
+    pub(super) is_lag_excessive: bool,
     pub(super) next_offer_ms: u64,
     /// For each full (page-storing) segment, the LSN that it last reported. It has all records up to that LSN, and no
     /// recovery can truncate them.
-    full_segment_lsns: BTreeMap<SegmentId, Lsn>,
+    pub(super) full_segment_lsns: BTreeMap<SegmentId, Lsn>,
     /// The LSN of a durable record that this tail (log-only) segment is waiting for all full segments to reach. It
     /// stays fixed until they do. If it moved with the newest record, it would always be ahead of the LSNs that they
     /// report.
@@ -146,19 +148,21 @@ impl SegmentCore {
             .unwrap_or_default()
     }
 
-    /// Handles a peer's response to this tail segment's status request.
-    pub fn on_peer_status(&mut self, status: &Status) {
-        self.tail_state.unanswered_rounds.remove(&status.from.segment);
-        if !self.is_tail_segment() || !self.full_segments().any(|full| full == status.from.segment) {
+    /// Updates what this tail segment may trim, and which peers it takes to be absent.
+    pub(super) fn note_progress_of_peer(&mut self, status: &Status) {
+        let (membership, peer) = (&self.durable_control.membership, status.from.segment);
+        self.tail_state.unanswered_rounds.remove(&peer);
+        if !self.is_tail_segment() {
             return;
         }
-        // A substitute may still trim until it has learnt that it counts as a full segment.
-        let membership = &self.durable_control.membership;
-        if status.membership_epoch < membership.epoch() && !membership.is_first_in_zone(status.from.segment) {
-            return;
+        if membership.counts_as_full_segment(peer) {
+            // A substitute may still trim until it has learnt that it counts as a full segment.
+            if status.membership_epoch < membership.epoch() && !membership.is_first_in_zone(peer) {
+                return;
+            }
+            let held = if status.is_undamaged { status.scl.min(status.persisted_vdl) } else { Lsn::ZERO };
+            self.tail_state.full_segment_lsns.insert(peer, held);
         }
-        let held = if status.is_undamaged { status.scl.min(status.persisted_vdl) } else { Lsn::ZERO };
-        self.tail_state.full_segment_lsns.insert(status.from.segment, held);
         let held = self.lsn_held_by_full_segments();
         // A later writer's record must not be acknowledged to an earlier writer.
         let imaged =
@@ -181,31 +185,32 @@ impl SegmentCore {
                 || self.tail_state.trimmable_lsn.max(self.coalesced_lsn) < self.received_positions.pg_tail)
     }
 
-    /// Returns the requests that a tail (log-only) segment sends in each gossip round. If a request comes with a
-    /// connection, send it there, and a recovery will relay it. Send the others directly to the segment that they
+    /// Returns the requests, other than those for records, that a segment sends in each gossip round. If a request comes
+    /// with a connection, send it there, and a recovery will relay it. Send the others directly to the segment that they
     /// address.
-    pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
+    pub(crate) fn take_periodic_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
         if self.is_full_segment_without_pages() {
             self.on_log_full();
         }
         let is_stalled = self.is_tail_segment_stalled() && self.needs_all_pages();
         self.tail_state.stall = self.tail_state.stall.filter(|_| is_stalled);
+        // A stalled tail also needs to know which other tails could substitute.
+        let asks_all = self.advance_supplier_search() || self.must_ask_about_loss() || is_stalled;
         let turn = self.poll_substitution(now_ms);
         let mut requests = Vec::from_iter(self.take_substitution_offer(now_ms));
-        if !self.must_query_full_segments() {
+        let asks_full = self.must_query_full_segments();
+        if !asks_all && !asks_full {
             return requests;
         }
         let own = self.durable_control.address;
-        let membership = &self.durable_control.membership;
-        // A stalled tail also needs to know which other tails could substitute.
-        let is_asked = |peer: &SegmentId| {
-            *peer != own.segment && (is_stalled || membership.counts_as_full_segment(*peer))
-        };
         let before = core::mem::take(&mut self.tail_state.unanswered_rounds);
-        for segment in membership.members().iter().map(|member| member.segment).filter(is_asked) {
-            self.tail_state
-                .unanswered_rounds
-                .insert(segment, before.get(&segment).map_or(1, |n| n.saturating_add(1)));
+        let is_asked =
+            |peer: &SegmentId| asks_all || self.durable_control.membership.counts_as_full_segment(*peer);
+        for segment in Vec::from_iter(self.peers().filter(is_asked)) {
+            if asks_full {
+                let rounds = before.get(&segment).map_or(1, |n| n.saturating_add(1));
+                self.tail_state.unanswered_rounds.insert(segment, rounds);
+            }
             let ask = StatusRequest { to: Address { segment, ..own }, request: RequestId::new(0) };
             requests.push((None, Message::StatusRequest(ask)));
         }
@@ -213,15 +218,22 @@ impl SegmentCore {
         requests
     }
 
-    /// Advances a stalled tail's timer, unless it can leave the substitution to another tail. If it is time to ask a peer
-    /// for pages, returns that peer's round-robin index.
+    /// Advances a stalled tail's timer, unless it can do without the pages: it can close its gap with a peer's records or
+    /// by trimming, or leave the substitution to another tail. If it is time to ask a peer for pages, returns that peer's
+    /// round-robin index.
     fn poll_substitution(&mut self, now_ms: u64) -> Option<usize> {
-        let may_wait = self.tail_state.stall?.scl.is_none()
+        let has_other_way = match self.tail_state.stall?.scl {
+            // A tail that has pages may have to keep them.
+            Some(scl) => {
+                self.tail_state.trimmable_lsn > scl && !self.has_stored_pages()
+                    || !self.record_suppliers().is_empty()
+            }
+            None => !self.tail_state.must_substitute && !self.is_chosen_as_substitute(),
+        };
+        let may_wait = has_other_way
             && !self.must_replace_full_segment()
             && !self.wants_saved_transfer()
-            && !self.tail_state.must_substitute
-            && !self.is_full_segment_without_pages()
-            && !self.is_chosen_as_substitute();
+            && !self.is_full_segment_without_pages();
         let stall = self.tail_state.stall.as_mut()?;
         if may_wait {
             stall.substitution = SubstitutionState::TimerNotStarted;
@@ -239,6 +251,7 @@ impl SegmentCore {
             scl: Some(self.scl()),
             substitution: stall.map_or(SubstitutionState::TimerNotStarted, |stall| stall.substitution),
         });
+        self.begin_supplier_search();
         // A recovery may not know how far this segment has trimmed.
         self.send_ack(from);
     }
@@ -279,9 +292,7 @@ impl SegmentCore {
             return None;
         }
         let (own, epochs) = (self.durable_control.address, self.durable_control.epochs());
-        let members = self.durable_control.membership.members().iter();
-        let mut peers: Vec<SegmentId> =
-            members.map(|m| m.segment).filter(|peer| *peer != own.segment).collect();
+        let mut peers = Vec::from_iter(self.peers());
         peers.sort_by_key(|peer| core::cmp::Reverse(self.tail_state.full_segment_lsns.get(peer)));
         let by_way_of = self
             .tail_state

@@ -283,7 +283,7 @@ fn a_tail_segment_ends_a_transfer_once_trimmed_to_its_target() {
         core.on_log_full();
         core.set_must_substitute(true);
         let asks_for_pages = |now_ms| {
-            core.take_tail_requests(now_ms).iter().any(|(_, ask)| matches!(ask, Message::ImageRequest(_)))
+            core.take_periodic_requests(now_ms).iter().any(|(_, ask)| matches!(ask, Message::ImageRequest(_)))
         };
         assert_eq!([0, 1_600, 1_800, 2_000, 2_200].map(asks_for_pages), [false, false, true, false, true]);
         core.on_message(OTHER_SENDER, images_message(0, (!is_complete).then_some(1)));

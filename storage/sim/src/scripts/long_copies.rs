@@ -1,7 +1,7 @@
 //! Scripted scenarios in which an absence or a copy lasts several times as long as the log, while the writer continues.
 
 use redoubt_node::pages::damage::Structure;
-use redoubt_page::PageId;
+use redoubt_page::{PageId, PgId};
 use redoubt_protocol::Address;
 
 use super::UP_TO_DATE_HOSTS;
@@ -45,14 +45,8 @@ impl World {
         self.expect_commits_for(LOG_DURATION_US);
         self.network.page_message_us = PAGE_MESSAGE_US / 6;
         away.iter().for_each(|host| self.kill_host(*host));
-        let is_relied_on = |world: &World, host: &usize| {
-            let counts = |to: &Address| {
-                world.metadata.memberships[to.pg.get() as usize].counts_as_full_segment(to.segment)
-            };
-            world.segments_on_host(*host).iter().any(counts)
-        };
         self.expect_commits_until("no substitute is recorded", |world| {
-            !away.iter().any(|host| is_relied_on(world, host))
+            !away.iter().any(|host| world.is_relied_on_for_pages(*host))
         });
         if self.fault_rng.chance_permille(500) {
             self.kill_writer();
@@ -74,8 +68,33 @@ impl World {
         });
     }
 
-    /// Empties a host, and kills it and a donor once while it is refilled. The refill must end, and must not fetch many
-    /// pages twice.
+    /// Keeps records and pages from a full segment that still answers. One tail must substitute for it until it has
+    /// caught up.
+    pub(super) fn run_lagging_full_segment_script(&mut self) {
+        let full = UP_TO_DATE_HOSTS[0];
+        self.change_every_page();
+        self.expect_commits_for(LOG_DURATION_US);
+        let thin = self.network.new_block_rule_id();
+        let others =
+            (0..self.host_states.len()).map(Endpoint::Host).chain([Endpoint::Compute(self.metadata.epoch)]);
+        for other in others {
+            for pg in (0..self.config.group_count).map(PgId::new) {
+                self.network.block_records_and_pages(thin, Endpoint::Host(full), other, pg);
+            }
+        }
+        self.expect_commits_until("no substitute is recorded", |world| !world.is_relied_on_for_pages(full));
+        self.expect_commits_until("the tails do not trim", |world| world.total_chunks_set_aside() == 0);
+        let substitutes = (0..self.host_states.len()).filter(|host| self.pages_received_by(*host) > 0);
+        assert_eq!(Vec::from_iter(substitutes), [full + UP_TO_DATE_HOSTS.len()]);
+        assert!(!self.is_relied_on_for_pages(full), "the lagging segment counts again");
+        self.network.unblock(thin);
+        self.expect_commits_until("the full segment does not count again", |world| {
+            world.is_relied_on_for_pages(full)
+        });
+    }
+
+    /// Empties a host, and kills it and a donor once while it is refilled. The refill must end, and the hosts must not
+    /// send many pages twice. If tails keep the records, the receiver stays away until the donors have dropped theirs.
     pub(super) fn run_slow_refill_script(&mut self) {
         let [emptied, donor, _] = UP_TO_DATE_HOSTS;
         let page_count = self.page_count();
@@ -84,17 +103,26 @@ impl World {
         self.network.page_message_us = PAGE_MESSAGE_US;
         self.wipe_disk(emptied);
         let began_us = self.now_us;
-        let mut received_before_kill = 0;
+        let pages_sent_by =
+            |world: &World, host: usize| world.host_states[host].host.counters().peer_images_sent;
+        let mut sent = 0;
         for (thirds, killed) in [(1, donor), (2, emptied)] {
             let is_far_enough = |world: &World| 3 * world.pages_received_by(emptied) >= thirds * page_count;
             self.expect_commits_until("the refill makes no progress", is_far_enough);
-            received_before_kill = self.pages_received_by(emptied);
-            self.kill_host_temporarily(killed, 5_000, "host killed");
+            sent += pages_sent_by(self, killed);
+            let is_long = killed == emptied && self.fault_plan.has_tail_segments;
+            let away_us = if is_long { 2 * LOG_DURATION_US } else { 5_000 };
+            self.kill_host_temporarily(killed, away_us, "host killed");
+            self.expect_commits_for(away_us + 10_000);
         }
-        self.run_for_duration(10_000);
-        self.expect_commits_until("the refill does not end", |world| world.is_repaired(emptied));
-        let received = received_before_kill + self.pages_received_by(emptied);
-        assert!(5 * received <= 6 * page_count, "the refill fetches {received} of {page_count} pages");
+        let writer = self.computes.last().and_then(|compute| compute.writer.as_ref());
+        let missed_lsn = writer.expect("it has just committed").vdl();
+        self.expect_commits_until("the refill does not end", |world| {
+            let is_level = |to: &Address| world.segment_scl(to.segment) >= Some(missed_lsn);
+            world.is_repaired(emptied) && world.segments_on_host(emptied).iter().all(is_level)
+        });
+        sent += (0..self.host_states.len()).map(|host| pages_sent_by(self, host)).sum::<u64>();
+        assert!(5 * sent <= 6 * page_count, "the refill sends {sent} of {page_count} pages");
         assert!(self.now_us - began_us > 3 * LOG_DURATION_US, "the refill is too quick to test anything");
     }
 
@@ -131,6 +159,12 @@ impl World {
         self.run_for_duration(20_000);
         let compared = self.coverage.event_count("page read and compared") - compared_before;
         assert!(2 * compared > page_count, "the tail serves only {compared} pages");
+    }
+
+    fn is_relied_on_for_pages(&self, host: usize) -> bool {
+        let counts =
+            |to: &Address| self.metadata.memberships[to.pg.get() as usize].counts_as_full_segment(to.segment);
+        self.segments_on_host(host).iter().any(counts)
     }
 
     fn pages_received_by(&self, host: usize) -> u64 {

@@ -1,6 +1,7 @@
 //! Scripts in which a group permanently loses its write quorum, or nodes join and leave. Hosts 6 to 11 start without
 //! segments, and host `n + 6` is in the same zone as host `n`.
 
+use redoubt_node::SLOTS_FILE_NAME;
 use redoubt_node::pages::damage::Structure;
 use redoubt_page::PgId;
 use redoubt_protocol::ChangeStep;
@@ -81,15 +82,51 @@ impl World {
             && !(0..self.config.group_count).any(is_changing)
     }
 
-    pub(super) fn lose_host_for_good(&mut self) {
-        let host = self.fault_rng.next_below(INITIAL_HOSTS);
+    /// Kills a host, overwrites the first `bytes` of each file for which there are any, and starts it again.
+    fn restart_with_garbled_files(&mut self, host: usize, bytes: impl Fn(&str, usize) -> usize) {
         self.kill_host(host);
         self.host_states[host].is_damaged = true;
-        self.host_states[host].is_dead = true;
         for address in self.segments_on_host(host) {
             self.ground_truth.mark_damaged(address.segment);
         }
-        self.run_for_duration(50_000);
+        self.audit_around(|world| {
+            let host = &world.host_states[host].host;
+            for (name, contents) in host.disk().files() {
+                host.storage.damage(&name, 0, &vec![0x77; bytes(&name, contents.len())]);
+            }
+        });
+        self.start_host(host);
+    }
+
+    pub(super) fn lose_host_for_good(&mut self) {
+        let host = self.fault_rng.next_below(INITIAL_HOSTS);
+        // The state is in the slots, and in the first block of every chunk.
+        self.restart_with_garbled_files(host, |name, len| match name {
+            SLOTS_FILE_NAME => len,
+            _ if name.starts_with("log/") => redoubt_io::IO_ALIGNMENT,
+            _ => 0,
+        });
+        self.expect_eventually("the host's refusal to start", |world| world.host_states[host].is_dead);
+        self.expect_commit(EVENT_TIMEOUT_US);
+    }
+
+    pub(super) fn lose_slots(&mut self) {
+        let ([zone @ .., _], [away @ .., _]) = self.pick_one_zone_and_extra_host();
+        // A start begins a chunk, whose state has the segments.
+        zone.into_iter().for_each(|host| self.kill_host_temporarily(host, 5_000, "host killed"));
+        self.run_for_duration(100_000);
+        self.start_compute();
+        self.run_for_random_duration(20_000);
+        for host in zone {
+            self.restart_with_garbled_files(host, |name, len| if name == SLOTS_FILE_NAME { len } else { 0 });
+        }
+        self.run_for_duration(100_000);
+        self.expect_eventually("the repair", |world| {
+            let mut segments = zone.into_iter().flat_map(|host| world.segments_on_host(host));
+            segments.all(|address| world.statuses[&address.segment].is_undamaged)
+        });
+        away.into_iter().for_each(|host| self.kill_host(host));
+        self.start_compute();
         self.expect_commit(EVENT_TIMEOUT_US);
     }
 
@@ -251,8 +288,8 @@ impl World {
         self.expect_commit(EVENT_TIMEOUT_US);
     }
 
-    /// Replaces host 0 while it is away and has the only copy of most pages. It must supply them when it returns.
-    pub(super) fn replace_last_copy(&mut self) {
+    /// Replaces host 0 while it is away and has the only copy of most pages.
+    fn replace_absent_last_copy(&mut self) {
         self.change_every_page();
         self.run_for_duration(1_500_000);
         self.is_workload_stopped = true;
@@ -267,12 +304,33 @@ impl World {
         self.drain_host(0);
         self.expect_eventually("the replacement", |world| world.are_drained(&[0]));
         self.run_for_duration(100_000);
-        let unknown_count = |world: &World| {
-            world.host_states.iter().map(|place| place.host.counters().unknown_pages).sum::<u64>()
-        };
-        assert!(unknown_count(self) > 0, "no page is lost");
+        assert!(self.unknown_page_count() > 0, "no page is lost");
+    }
+
+    fn unknown_page_count(&self) -> u64 {
+        self.host_states.iter().map(|place| place.host.counters().unknown_pages).sum()
+    }
+
+    /// The host with the last copy returns, and is asked for new segments before it can reach its peers.
+    pub(super) fn displace_last_copy(&mut self) {
+        self.replace_absent_last_copy();
+        let apart = self.isolate_hosts(&[0]);
         self.start_host(0);
-        self.expect_eventually("the return of the lost pages", |world| unknown_count(world) == 0);
+        self.metadata.node_pool.active_nodes.extend([node_of_host(0)]);
+        self.metadata.node_pool.active_nodes.remove(&node_of_host(INITIAL_HOSTS).0);
+        // The new segments may inherit the loss for a while.
+        self.host_states[0].has_wrong_bit = true;
+        self.run_for_duration(200_000);
+        self.network.unblock(apart);
+        self.expect_eventually("the replacement", |world| world.are_drained(&[INITIAL_HOSTS]));
+        self.expect_eventually("the return of the lost pages", |world| world.unknown_page_count() == 0);
+    }
+
+    /// The host with the last copy returns. It must supply the pages, and then remove its own.
+    pub(super) fn replace_last_copy(&mut self) {
+        self.replace_absent_last_copy();
+        self.start_host(0);
+        self.expect_eventually("the return of the lost pages", |world| world.unknown_page_count() == 0);
         self.expect_eventually("the removal of the retired pages", |world| {
             world.host_states[0].host.counters().pages_removed >= world.page_count()
         });

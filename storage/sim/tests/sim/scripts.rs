@@ -144,7 +144,21 @@ fn a_script_replays_deterministically() {
 
 #[test]
 fn the_final_check_does_not_wait_for_a_lost_host() {
-    assert_eq!(first_failure(Script::HostLostForGood, 0..6), None);
+    let options = Options { script: Some(Script::HostLostForGood), ..Options::default() };
+    for seed in 0..6 {
+        let outcome = run(seed, &options, Trace::Off);
+        assert_eq!((outcome.failure, outcome.coverage.event_count("host lost for good by rot")), (None, 1));
+    }
+}
+
+#[test]
+fn nodes_that_have_lost_their_slots_serve_again() {
+    assert_eq!(first_failure(Script::SlotsLost, 0..6), None);
+}
+
+#[test]
+fn one_tail_substitutes_for_a_full_segment_that_answers_but_lags() {
+    assert_eq!(first_failure(Script::FullSegmentLags, 0..4), None);
 }
 
 #[test]
@@ -155,4 +169,9 @@ fn one_tail_substitutes_for_each_absent_full_segment() {
 #[test]
 fn a_retired_segment_supplies_the_pages_that_only_it_has() {
     assert_eq!(first_failure(Script::LastCopyLeaves, 0..6), None);
+}
+
+#[test]
+fn a_new_segment_does_not_displace_the_last_copy() {
+    assert_eq!(first_failure(Script::LastCopyIsDisplaced, 0..6), None);
 }
