@@ -185,6 +185,8 @@ pub(crate) struct NodeProcess {
     pub(crate) writer_saved_bytes: u64,
     pub(crate) peer_record_bytes: u64,
     pub(crate) peer_images: u64,
+    #[serde(default)]
+    pub(crate) peer_images_sent: u64,
 }
 
 /// The status of a segment, as its storage node sees it.
@@ -351,6 +353,7 @@ impl NodeStatus {
             writer_saved_bytes: counters.compression_saved_bytes,
             peer_record_bytes: counters.peer_record_bytes,
             peer_images: counters.peer_images_received,
+            peer_images_sent: counters.peer_images_sent,
         };
         Self { node, zone, running: None, process: Some(process) }
     }

@@ -17,10 +17,17 @@ const LOGS_PER_FAULT: u64 = 5;
 /// The table `seed` has this many slices, which do not compress. Each commit writes one.
 const SLICE_COUNT: u64 = 16;
 const SLICE_BYTES: u64 = 256 << 10;
+/// Every fifth row of `seed` is short, so that each page of `big` has one that can be updated in place.
+const SEED_ROWS: u64 = 2920;
 const CREATE_TABLES_SQL: &str =
-    "CREATE TABLE seed AS SELECT r % 16 slice, string_agg(uuid_send(gen_random_uuid()), '') v
-        FROM generate_series(1, 16 * 146) r, generate_series(1, 112) GROUP BY r;
-    CREATE TABLE big (v bytea); CREATE TABLE hot (v bytea); CREATE TABLE commits AS SELECT 0::bigint n";
+    "CREATE TABLE seed AS SELECT r, r % 16 slice, string_agg(uuid_send(gen_random_uuid()), '') FILTER (WHERE r % 5 > 0) v
+        FROM generate_series(1, 2920) r, generate_series(1, 112) GROUP BY r ORDER BY r;
+    CREATE TABLE big (id bigint, n int, v bytea) WITH (autovacuum_enabled = off); CREATE INDEX ON big (id) WHERE v IS NULL;
+    CREATE TABLE hot (v bytea); CREATE TABLE commits AS SELECT 0::bigint n";
+/// Each commit changes this many pages of `big`, which makes two fifths of them during a fault.
+const UPDATES_PER_COMMIT: u64 = 64;
+/// A prime that scatters the updates.
+const UPDATE_STRIDE: u64 = 1_000_003;
 const DIGEST_QUERY: &str = "SELECT count(*), sum(get_byte(v, 7)) FROM big";
 /// The test fails if neither a commit nor a repair makes progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);
@@ -34,13 +41,19 @@ struct Load {
 }
 
 impl Load {
-    fn run(&self, mut writer: Client) {
+    fn run(&self, mut writer: Client, short_row_count: u64) {
         let mut last_commit = Instant::now();
         while !self.is_stopped.load(Relaxed) {
-            let slice = self.commit_count.load(Relaxed) % SLICE_COUNT;
-            let truncate = if slice.is_multiple_of(4) { "TRUNCATE hot;" } else { "" };
+            let commit = self.commit_count.load(Relaxed);
+            let slice = commit % SLICE_COUNT;
+            let truncate = if slice == 0 { "TRUNCATE hot;" } else { "" };
+            let updates = commit * UPDATES_PER_COMMIT..(commit + 1) * UPDATES_PER_COMMIT;
+            let ids =
+                Vec::from_iter(updates.map(|n| (5 + 5 * (n * UPDATE_STRIDE % short_row_count)).to_string()));
             writer.run(&format!(
-                "{truncate} INSERT INTO hot SELECT v FROM seed WHERE slice = {slice}; UPDATE commits SET n = n + 1"
+                "{truncate} INSERT INTO hot SELECT v FROM seed WHERE slice = {slice}; UPDATE commits SET n = n + 1;
+                UPDATE big SET n = n + 1 WHERE v IS NULL AND id IN ({})",
+                ids.join(", ")
             ));
             self.commit_count.fetch_add(1, Relaxed);
             self.longest_gap_ms.fetch_max(last_commit.elapsed().as_millis() as u64, Relaxed);
@@ -60,6 +73,7 @@ struct SlowCluster<'a> {
     /// How much the client writes during each fault.
     fault_bytes: u64,
     page_count: u64,
+    node_ports: String,
 }
 
 impl Drop for SlowCluster<'_> {
@@ -88,15 +102,19 @@ fn enter_network_namespace() -> Result<(), String> {
     run_ip_command("link set lo up").map(drop)
 }
 
-/// Limits the bytes that all nodes together send to each other.
-fn limit_peers(status: &Value, bytes_per_second: u64) {
-    let addresses = (1..=6).filter_map(|node| node_status(status, node)["listen"].as_str());
-    let ports = Vec::from_iter(addresses.filter_map(|address| address.rsplit(':').next())).join(", ");
+/// Drops the packets between nodes that meet a condition of `nft`.
+fn drop_between_peers(ports: &str, condition: &str) {
     let rules = format!(
         "flush ruleset; table ip slow {{ chain input {{ type filter hook input priority 0; \
-         udp sport {{ {ports} }} udp dport {{ {ports} }} limit rate over {bytes_per_second} bytes/second drop; }}; }}"
+         udp sport {{ {ports} }} udp dport {{ {ports} }} {condition} drop; }}; }}"
     );
-    command_output(Command::new("nft").arg(rules)).expect("the limit is set");
+    command_output(Command::new("nft").arg(rules)).expect("the rule is set");
+}
+
+/// Returns the ports of all nodes, as a list for `nft`.
+fn node_ports(status: &Value) -> String {
+    let addresses = (1..=6).map(|node| node_status(status, node)["listen"].as_str().expect("the node runs"));
+    Vec::from_iter(addresses.filter_map(|address| address.rsplit(':').next())).join(", ")
 }
 
 impl SlowCluster<'_> {
@@ -115,7 +133,8 @@ impl SlowCluster<'_> {
             if written_bytes > last_progress.0 {
                 last_progress = (written_bytes, Instant::now());
                 let rate = (written_bytes - first_bytes) * 1000 / began.elapsed().as_millis().max(1) as u64;
-                limit_peers(&status, rate.max(SLICE_BYTES) * LOGS_PER_VOLUME / LOGS_PER_FAULT);
+                let limit = rate.max(SLICE_BYTES) * LOGS_PER_VOLUME / LOGS_PER_FAULT;
+                drop_between_peers(&self.node_ports, &format!("limit rate over {limit} bytes/second"));
             }
             assert!(last_progress.1.elapsed() < STALL_TIMEOUT, "commits stop before {what}: {status:#}");
             let is_overdue =
@@ -130,9 +149,32 @@ impl SlowCluster<'_> {
         self.run_until("the end of the fault", |_| self.load.written_bytes() >= end_bytes);
     }
 
-    fn received_pages(&self, node: u64) -> u64 {
-        let status = cluster_status(&self.cluster.server.dir);
-        node_status(&status, node)["peer_images"].as_u64().unwrap_or(0)
+    /// Returns how many pages each node has sent since it started, whether or not they were used.
+    fn sent_pages(&self) -> [u64; 6] {
+        let mut counts = [None; 6];
+        wait("every node reports", || {
+            let status = cluster_status(&self.cluster.server.dir);
+            counts =
+                std::array::from_fn(|at| node_status(&status, at as u64 + 1)["peer_images_sent"].as_u64());
+            !counts.contains(&None)
+        });
+        counts.map(Option::unwrap_or_default)
+    }
+
+    fn total_sent_pages(&self) -> u64 {
+        self.sent_pages().iter().sum()
+    }
+
+    /// Kills a node, and returns how many pages it has sent. It gets no request between the count and its death.
+    fn count_and_kill(&self, node: u64) -> u64 {
+        drop_between_peers(&self.node_ports, "");
+        let mut count = None;
+        wait("the node has answered all requests", || {
+            let now = Some(self.sent_pages()[node as usize - 1]);
+            std::mem::replace(&mut count, now) == now
+        });
+        self.cluster.kill(&format!("node-{node}"));
+        count.unwrap_or_default()
     }
 
     /// Waits until every node has what is durable now, and every log is within its size.
@@ -151,56 +193,51 @@ impl SlowCluster<'_> {
         });
     }
 
-    fn report(&self, fault: &str, received: u64) {
+    fn report(&self, fault: &str, sent: u64) {
         let gap_ms = self.load.longest_gap_ms.swap(0, Relaxed);
         let pages = self.page_count;
         eprintln!(
-            "{fault}: the longest gap between commits was {gap_ms} ms; {received} pages of {pages} were sent"
+            "{fault}: the longest gap between commits was {gap_ms} ms; {sent} pages of {pages} were sent"
         );
-        assert!(5 * received <= 6 * pages, "{fault}");
+        assert!(5 * sent <= 6 * pages, "{fault}");
     }
 
     fn keep_nodes_away(&self, fault: &str, nodes: &[u64]) {
-        let total = |nodes: &[u64]| nodes.iter().map(|node| self.received_pages(*node)).sum::<u64>();
-        let others = Vec::from_iter((1..=6).filter(|node| !nodes.contains(node)));
-        let before = total(nodes);
-        let others_before = total(&others);
+        let before = self.total_sent_pages();
         let paused = Vec::from_iter(nodes.iter().map(|node| self.cluster.pause(&format!("node-{node}"))));
         self.write_for_a_fault();
         drop(paused);
         self.wait_for_repairs();
-        self.report(
-            fault,
-            total(nodes).saturating_sub(before) + total(&others).saturating_sub(others_before),
-        );
+        self.report(fault, self.total_sent_pages() - before);
     }
 
     fn empty_node(&self, node: u64, donor: u64) {
         let name = format!("node-{node}");
         let first_bytes = self.load.written_bytes();
+        let before = self.sent_pages();
         let paused = self.cluster.pause(&name);
         std::fs::remove_dir_all(self.cluster.server.dir.join(&name)).expect("removed");
         command_output(Command::new("kill").args(["-KILL", &paused.0])).expect("killed");
-        let mut received = 0;
+        let mut sent_by_killed = before[node as usize - 1];
         for (thirds, killed) in [(1, donor), (2, node)] {
             self.run_until("the progress of the refill", |status| {
-                received = node_status(status, node)["peer_images"].as_u64().unwrap_or(0);
-                3 * received >= thirds * self.page_count
+                3 * node_status(status, node)["peer_images"].as_u64().unwrap_or(0) >= thirds * self.page_count
             });
-            self.cluster.kill(&format!("node-{killed}"));
+            sent_by_killed += self.count_and_kill(killed);
         }
         self.wait_for_repairs();
         let written_bytes = self.load.written_bytes() - first_bytes;
         eprintln!("the refill lasted for {:.1} logs", written_bytes as f64 / LOG_BYTES as f64);
         assert!(2 * written_bytes >= self.fault_bytes, "the refill is too quick to test anything");
-        self.report("an emptied node", received + self.received_pages(node));
+        self.report("an emptied node", sent_by_killed + self.total_sent_pages() - before.iter().sum::<u64>());
     }
 
     fn pause_reader(&self) {
+        let before = self.total_sent_pages();
         let _reader = self.cluster.connect_instance(2).with_setup_sql("SELECT pg_wal_replay_pause()");
         self.write_for_a_fault();
         self.wait_for_repairs();
-        self.report("a paused reader", 0);
+        self.report("a paused reader", self.total_sent_pages() - before);
     }
 }
 
@@ -221,20 +258,23 @@ fn commits_continue_and_repairs_end_however_long_they_take() {
     ];
     let cluster = Cluster::start(1, &settings);
     let mut writer = cluster.connect_writer().with_setup_sql(CREATE_TABLES_SQL);
-    for _ in 0..LOGS_PER_VOLUME * LOG_BYTES * percent / 100 / (SLICE_COUNT * SLICE_BYTES) {
-        writer.run("INSERT INTO big SELECT v FROM seed");
+    let seed_count = LOGS_PER_VOLUME * LOG_BYTES * percent / 100 / (SLICE_COUNT * SLICE_BYTES);
+    for copy in 0..seed_count {
+        writer.run(&format!("INSERT INTO big SELECT {copy} * {SEED_ROWS} + r, 0, v FROM seed ORDER BY r"));
     }
-    writer.run("VACUUM FREEZE big");
+    writer.run("INSERT INTO hot SELECT v FROM seed");
+    writer.run("VACUUM (FREEZE, ANALYZE) big");
     let digest = writer.run(DIGEST_QUERY);
     let page_count = writer.run("SELECT sum(pg_database_size(oid))::bigint / 8192 FROM pg_database");
     let load = Load::default();
     std::thread::scope(|scope| {
-        scope.spawn(|| load.run(writer));
+        scope.spawn(|| load.run(writer, seed_count * SEED_ROWS / 5));
         let slow = SlowCluster {
             cluster: &cluster,
             load: &load,
             fault_bytes: LOGS_PER_FAULT * LOG_BYTES * percent / 100,
             page_count: page_count.parse().expect("a number"),
+            node_ports: node_ports(&cluster_status(&cluster.server.dir)),
         };
         slow.keep_nodes_away("one node away", &[5]);
         slow.keep_nodes_away("a zone away", &[1, 2]);
@@ -247,6 +287,8 @@ fn commits_continue_and_repairs_end_however_long_they_take() {
     // Only the refilled node can serve pages now.
     let _paused = ["node-1", "node-5"].map(|node| cluster.pause(node));
     let mut writer = cluster.connect_writer();
-    writer.assert_result("SELECT n FROM commits", &load.commit_count.load(Relaxed).to_string());
+    let commit_count = load.commit_count.load(Relaxed);
+    writer.assert_result("SELECT n FROM commits", &commit_count.to_string());
+    writer.assert_result("SELECT sum(n) FROM big", &(commit_count * UPDATES_PER_COMMIT).to_string());
     writer.assert_result(DIGEST_QUERY, &digest);
 }
