@@ -453,6 +453,9 @@ impl World {
     }
 
     pub(crate) fn send(&mut self, from: Endpoint, to: Endpoint, message: Message) {
+        if let (Endpoint::Host(_), Message::TransferredPages(pages)) = (to, &message) {
+            self.coverage.add("page sent to a host", pages.images.len() as u64);
+        }
         let (first, again) = self.network.choose_delivery_delays(&mut self.coverage);
         if first.is_none() && self.trace.is_on() {
             self.trace_minor_event(&from, format_args!("-> {to}: {} LOST", MessageSummary(&message)));

@@ -14,6 +14,10 @@ use crate::message::{Address, TransferredPages};
 /// lost request.
 const TRANSFER_TIMEOUT_MS: u64 = 3 * RETRY_INTERVAL_MS;
 
+/// A request that is repeated sooner than this gets no second response. The receiver's timer expires at fixed intervals,
+/// and then repeats even the requests that it has just sent.
+const MIN_RESEND_DELAY_MS: u64 = RETRY_INTERVAL_MS - super::CATCH_UP_TICK_MS;
+
 /// Identifies a page transfer from one segment to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TransferId {
@@ -65,6 +69,8 @@ struct OutgoingTransfer {
     /// The backoff for resending the last message of pages, which may still be in flight. It grows each time the
     /// receiving segment repeats its request (README, rule 30).
     resend_backoff: Backoff,
+    /// When the last request that was served has arrived.
+    served_at_ms: u64,
 }
 
 impl OutgoingTransfers {
@@ -129,7 +135,8 @@ impl OutgoingTransfers {
         donation.is_pinned = true;
         donation.first_page = donation.first_page.min(request.first_page);
         donation.expires_at_ms = now_ms + TRANSFER_TIMEOUT_MS;
-        if donation.should_serve(to, request.first_page) {
+        if donation.should_serve(now_ms, to, request.first_page) {
+            donation.served_at_ms = now_ms;
             match &mut donation.state {
                 DonorState::AwaitingRequest => donation.serve(to, request, actions),
                 DonorState::Reading { .. } => {}
@@ -194,6 +201,7 @@ impl OutgoingTransfer {
             first_page: request.first_page,
             last_recipient_and_page: None,
             resend_backoff: Backoff::default(),
+            served_at_ms: 0,
         }
     }
 
@@ -215,13 +223,13 @@ impl OutgoingTransfer {
     /// Whether to respond to a peer's request for pages. A repeated request is served with increasing backoff. The
     /// exception is a request for a transfer's first pages: it is always served, because the peer may have ignored them
     /// earlier.
-    fn should_serve(&mut self, to: SenderId, first_page: PageId) -> bool {
+    fn should_serve(&mut self, now_ms: u64, to: SenderId, first_page: PageId) -> bool {
         if self.last_recipient_and_page.take_if(|sent| *sent != (to, first_page)).is_some() {
             self.resend_backoff.on_response();
         }
         self.last_recipient_and_page.is_none()
             || first_page <= self.first_page
-            || self.resend_backoff.on_tick()
+            || now_ms >= self.served_at_ms + MIN_RESEND_DELAY_MS && self.resend_backoff.on_tick()
     }
 
     fn serve(&mut self, to: SenderId, response: TransferredPages, actions: &mut Vec<CatchUpAction>) {

@@ -38,7 +38,7 @@ impl SegmentCore {
                     .tail_state
                     .full_segment_lsns
                     .get(&segment)
-                    .is_some_and(|held| *held <= self.coalesced_lsn)
+                    .is_some_and(|held| *held < self.tail_state.lsn_awaited_from_full_segments)
         };
         let is_absent = |segment: SegmentId| {
             self.tail_state.is_lag_excessive && lags(segment)

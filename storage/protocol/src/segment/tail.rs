@@ -22,7 +22,7 @@ pub(super) struct TailState {
     /// For each peer, the number of status requests that were sent since its last response.
     pub(super) unanswered_rounds: BTreeMap<SegmentId, u32>,
     pub(super) must_substitute: bool,
-    /// Whether a full segment that answers, but lacks all the records that this tail keeps, counts as absent.
+    /// Whether a full segment that answers, but has not reached the awaited LSN, counts as absent.
     pub(super) is_lag_excessive: bool,
     pub(super) next_offer_ms: u64,
     /// For each full (page-storing) segment, the LSN that it last reported. It has all records up to that LSN, and no
@@ -31,7 +31,7 @@ pub(super) struct TailState {
     /// The LSN of a durable record that this tail (log-only) segment is waiting for all full segments to reach. It
     /// stays fixed until they do. If it moved with the newest record, it would always be ahead of the LSNs that they
     /// report.
-    lsn_awaited_from_full_segments: Lsn,
+    pub(super) lsn_awaited_from_full_segments: Lsn,
     /// The LSN up to which every full segment has all records, so that this tail segment may drop them.
     trimmable_lsn: Lsn,
     stall: Option<TailSegmentStall>,

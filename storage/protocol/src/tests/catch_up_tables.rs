@@ -270,6 +270,8 @@ fn a_donor_serves_one_message_at_a_time_and_resends_with_backoff() {
         (0, serving_ended_step(), "serve 10 at 40, pin 40"),
         (0, pages_sent_step(), "pin 40"),
         (0, serving_ended_step(), "pin 40"),
+        // The response may still be on its way.
+        (1_000, pages_requested_step(40, 10), "pin 40"),
         (2_000, pages_requested_step(40, 10), "serve 10 at 40, pin 40"),
         (2_000, pages_sent_step(), "pin 40"),
         (2_000, serving_ended_step(), "pin 40"),

@@ -276,6 +276,27 @@ fn tail_segment() -> SegmentCore {
 }
 
 #[test]
+fn the_tail_in_the_zone_of_a_full_segment_that_lags_too_long_substitutes() {
+    // The tail shares its zone with segment 4. Each case has the segment that lags, and whether it has for too long.
+    for (lagging, is_excessive, substitutes) in [(4, false, false), (5, true, false), (4, true, true)] {
+        let mut core = tail_segment();
+        core.on_append(WRITER, append_message(3, 9, None));
+        core.on_log_full();
+        core.set_lag_excessive(is_excessive);
+        let asks_for_pages = |round: u64| {
+            for peer in 2..=6 {
+                let status = super::writer_tables::status(peer, if peer == lagging { 2 } else { 9 }, 3, 1);
+                core.on_peer_status(&Status { persisted_vdl: lsn(9), ..status });
+            }
+            core.take_periodic_requests(200 * round)
+                .iter()
+                .any(|(_, ask)| matches!(ask, Message::ImageRequest(_)))
+        };
+        assert_eq!((0..100).any(asks_for_pages), substitutes, "{lagging} {is_excessive}");
+    }
+}
+
+#[test]
 fn a_tail_segment_ends_a_transfer_once_trimmed_to_its_target() {
     // Each case has whether the last message has arrived, how far the tail trims, and whether the transfer continues.
     for (is_complete, shed, goes_on) in [(false, 29, true), (false, 30, false), (true, 30, true)] {

@@ -84,6 +84,33 @@ impl Cluster {
 }
 
 #[test]
+fn a_tails_offer_relieves_a_full_segment_that_has_lagged_or_been_damaged_for_a_while() {
+    for (scl, is_undamaged, is_relieved) in [(9, true, false), (5, true, true), (9, false, true)] {
+        let mut start = writer_start();
+        start.groups.truncate(1);
+        let equals = six_members(1);
+        let with_tails = crate::Membership::with_tail_segments(equals.epoch(), equals.members().to_vec());
+        start.groups[0].membership = Arc::new(with_tails.expect("they overlap"));
+        let Cluster { mut core, .. } = Cluster::new(&[1, 2, 3, 4, 5, 6], &[]);
+        let mut writer = WriterCore::open(start);
+        (1..=6).for_each(|segment| connect(&mut writer, segment, if segment == 1 { scl } else { 9 }));
+        core.on_message(&Message::Status(Status { is_undamaged, ..status(1, scl, 3, 1) }));
+        let begins_substitution = |now_ms| {
+            core.on_message(&Message::Status(Status {
+                request: SUBSTITUTION_OFFER_ID,
+                ..status(4, 9, 3, 1)
+            }));
+            core.update_reachability(now_ms, core::iter::empty());
+            core.advance_membership_changes(&mut writer);
+            core::iter::from_fn(|| core.poll_output()).any(|output| {
+                matches!(output, MembershipOutput::SubstitutionStarted(_, old, _) if old == member(1, 0))
+            })
+        };
+        assert_eq!([0, 9_000, 10_000].map(begins_substitution), [false, false, is_relieved]);
+    }
+}
+
+#[test]
 fn the_newest_spare_is_chosen() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7, 10]);
     assert_eq!(cluster.tick_and_list_nodes(0, &[1]), [1, 2, 3, 4, 5, 6]);

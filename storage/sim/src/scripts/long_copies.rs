@@ -103,13 +103,9 @@ impl World {
         self.network.page_message_us = PAGE_MESSAGE_US;
         self.wipe_disk(emptied);
         let began_us = self.now_us;
-        let pages_sent_by =
-            |world: &World, host: usize| world.host_states[host].host.counters().peer_images_sent;
-        let mut sent = 0;
         for (thirds, killed) in [(1, donor), (2, emptied)] {
             let is_far_enough = |world: &World| 3 * world.pages_received_by(emptied) >= thirds * page_count;
             self.expect_commits_until("the refill makes no progress", is_far_enough);
-            sent += pages_sent_by(self, killed);
             let is_long = killed == emptied && self.fault_plan.has_tail_segments;
             let away_us = if is_long { 2 * LOG_DURATION_US } else { 5_000 };
             self.kill_host_temporarily(killed, away_us, "host killed");
@@ -121,7 +117,7 @@ impl World {
             let is_level = |to: &Address| world.segment_scl(to.segment) >= Some(missed_lsn);
             world.is_repaired(emptied) && world.segments_on_host(emptied).iter().all(is_level)
         });
-        sent += (0..self.host_states.len()).map(|host| pages_sent_by(self, host)).sum::<u64>();
+        let sent = self.coverage.event_count("page sent to a host");
         assert!(5 * sent <= 6 * page_count, "the refill sends {sent} of {page_count} pages");
         assert!(self.now_us - began_us > 3 * LOG_DURATION_US, "the refill is too quick to test anything");
     }
