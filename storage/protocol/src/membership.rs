@@ -48,6 +48,10 @@ const MAX_UNREACHABLE_SEGMENT_REPLACEMENTS: usize = 16;
 /// at a time, so any further changes would time out while they wait their turn.
 const MAX_LOST_SEGMENT_REPLACEMENTS: usize = 256;
 
+/// A node that is refilling its own lost segment may be unreachable for this many timeouts, so that a restart does not cost
+/// the pages that it has. Its absence makes no quorum harder to reach, but holds up the group's other changes.
+const TIMEOUTS_FOR_REFILLING_NODE: u64 = 10;
+
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangeReason {
@@ -441,13 +445,19 @@ impl MembershipCore {
             ChangeKind::Repair(_) => return self.step_repair_with_writer(writer, pg, change),
             ChangeKind::Substitution { .. } => return self.step_substitution(writer, pg, change),
         };
-        let Some(&(_, joining)) = change.replacements.first() else { return false };
+        let Some(&(leaving, joining)) = change.replacements.first() else { return false };
         let is_late = change.step == ChangeStep::Creating
             && self.now_ms >= change.started_ms.saturating_add(self.creation_timeout_ms);
         self.timed_out_creations.extend(is_late.then_some((joining.node, joining.segment)));
         let is_lost = change.step != ChangeStep::Creating && self.is_lost(pg, &joining);
         let is_drained = change.step == ChangeStep::CatchingUp && self.is_node_inactive(joining.node);
-        if is_late || is_lost || is_drained || self.has_been_unreachable(joining.node, self.timeout_ms) {
+        let leaving_node = writer.membership(pg).and_then(|members| Some(members.member(leaving)?.node));
+        let is_refilling = change.step == ChangeStep::CatchingUp
+            && leaving_node == Some(joining.node)
+            && self.reason_to_replace_member(pg, &joining).is_none();
+        let patience_ms =
+            self.timeout_ms.saturating_mul(if is_refilling { TIMEOUTS_FOR_REFILLING_NODE } else { 1 });
+        if is_late || is_lost || is_drained || self.has_been_unreachable(joining.node, patience_ms) {
             self.creation_failed_at_ms.insert(joining.node, self.now_ms);
             core.abandon();
         }

@@ -111,6 +111,18 @@ fn a_tails_offer_relieves_a_full_segment_that_has_lagged_or_been_damaged_for_a_w
 }
 
 #[test]
+fn a_refill_outlasts_a_restart_of_its_node() {
+    let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[]);
+    let (from, request) = (status(1, 0, 3, 1).from, RequestId::new(0));
+    let reason = crate::RejectReason::UnknownSegment;
+    cluster.core.on_message(&Message::Rejected(crate::Rejected { from, request, reason }));
+    assert_eq!(cluster.tick_and_list_nodes(0, &[]), [1, 2, 3, 4, 5, 6, 1]);
+    cluster.tick_and_list_nodes(0, &[1]);
+    assert_eq!(cluster.tick_and_list_nodes(REPLACE_AFTER_MS - 1, &[1]), [1, 2, 3, 4, 5, 6, 1]);
+    assert_eq!(cluster.tick_and_list_nodes(REPLACE_AFTER_MS, &[1]), [1, 2, 3, 4, 5, 6]);
+}
+
+#[test]
 fn the_newest_spare_is_chosen() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7, 10]);
     assert_eq!(cluster.tick_and_list_nodes(0, &[1]), [1, 2, 3, 4, 5, 6]);
