@@ -43,9 +43,9 @@ pub const REDOUBT_SETTINGS: &[&str] = &["wal_level=logical"];
 
 /// All generators.
 pub const ALL_GENERATORS: &[Generator] = &[
-    Generator { name: "queries", default_cases: 400, run: run_random_queries },
-    Generator { name: "ordered", default_cases: 3000, run: run_ordered_queries },
-    Generator { name: "views", default_cases: 750, run: run_view_queries },
+    Generator { name: "queries", default_cases: 400, ages_tables: true, run: run_random_queries },
+    Generator { name: "ordered", default_cases: 3000, ages_tables: true, run: run_ordered_queries },
+    Generator { name: "views", default_cases: 750, ages_tables: true, run: run_view_queries },
     partitions::GENERATOR,
     types::GENERATOR,
     dumps::GENERATOR,
@@ -68,6 +68,8 @@ pub struct Generator {
     pub name: &'static str,
     /// The number of cases per seed, by default and in `make test-all`.
     pub default_cases: usize,
+    /// Whether it ages tables between its cases, which needs the same tables on both servers.
+    pub ages_tables: bool,
     run: fn(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String>,
 }
 

@@ -11,7 +11,7 @@ use crate::side_by_side::{
     Comparison, ComparisonTally, SessionPair, compare_responses, query_rows, sorted_rows,
 };
 
-pub const GENERATOR: Generator = Generator { name: "changes", default_cases: 1000, run };
+pub const GENERATOR: Generator = Generator { name: "changes", default_cases: 1000, ages_tables: true, run };
 
 /// The number of statements after which the tables are refilled.
 const STATEMENTS_PER_TABLE_REFILL: usize = 10;

@@ -9,7 +9,8 @@ use crate::rng::SeededRng;
 use crate::side_by_side::Comparison;
 use round_trip::Database;
 
-pub const GENERATOR: Generator = Generator { name: "dumps", default_cases: 10, run };
+/// It builds its schemas in Redoubt alone, so it cannot age their tables.
+pub const GENERATOR: Generator = Generator { name: "dumps", default_cases: 10, ages_tables: false, run };
 
 const STEPS_PER_CASE: usize = 40;
 const ROLES: &str = "ann, bob, staff, \"a%b c\"";

@@ -16,7 +16,8 @@ use crate::side_by_side::{
 };
 use statements::CaseTables;
 
-pub const GENERATOR: Generator = Generator { name: "interleavings", default_cases: 400, run };
+pub const GENERATOR: Generator =
+    Generator { name: "interleavings", default_cases: 400, ages_tables: true, run };
 
 const TABLES_SQL: &str = include_str!("interleavings/tables.sql");
 const ISOLATION_LEVELS: &[&str] =

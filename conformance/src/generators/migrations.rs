@@ -21,7 +21,7 @@ use script::{SessionRole, Step};
 
 pub(super) use player::RECREATE_SCHEMA_SQL;
 
-pub const GENERATOR: Generator = Generator { name: "migrations", default_cases: 40, run };
+pub const GENERATOR: Generator = Generator { name: "migrations", default_cases: 40, ages_tables: true, run };
 
 /// The number of random schema changes or maintenance steps applied to a table before every case, and after some cases.
 const AGEING_STEP_COUNT: usize = 6;

@@ -10,7 +10,8 @@ use crate::raw_client::RawClient;
 use crate::rng::SeededRng;
 use crate::side_by_side::{Comparison, SessionPair, compare_responses, rows_as_text};
 
-pub(super) const GENERATOR: Generator = Generator { name: "partitions", default_cases: 600, run };
+pub(super) const GENERATOR: Generator =
+    Generator { name: "partitions", default_cases: 600, ages_tables: true, run };
 
 const QUERIES_PER_SCHEMA: usize = 40;
 const QUERIES_PER_SCHEMA_CHANGE: usize = 10;

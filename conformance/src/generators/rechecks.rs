@@ -13,7 +13,7 @@ use crate::side_by_side::{
 };
 use shapes::{DISGUISES, SHAPES, Shape, ShapeKind};
 
-pub const GENERATOR: Generator = Generator { name: "rechecks", default_cases: 600, run };
+pub const GENERATOR: Generator = Generator { name: "rechecks", default_cases: 600, ages_tables: true, run };
 
 const TABLES_SQL: &str = include_str!("rechecks/tables.sql");
 const PLANNER_METHOD_NAMES: &[&str] =

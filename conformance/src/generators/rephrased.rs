@@ -7,7 +7,7 @@ use crate::raw_client::{Message, RawClient};
 use crate::rng::SeededRng;
 use crate::side_by_side::{Comparison, ComparisonTally, SessionPair, compare_responses, sorted_rows};
 
-pub const GENERATOR: Generator = Generator { name: "rephrased", default_cases: 200, run };
+pub const GENERATOR: Generator = Generator { name: "rephrased", default_cases: 200, ages_tables: true, run };
 
 const CASES_PER_SCHEMA_CHANGE: usize = 5;
 const HINTED_FORM_COUNT: usize = 4;

@@ -7,7 +7,7 @@ use crate::ComparisonTally;
 use crate::rng::SeededRng;
 use crate::side_by_side::{Comparison, SessionPair, compare_responses, sorted_rows};
 
-pub const GENERATOR: Generator = Generator { name: "schemas", default_cases: 12, run };
+pub const GENERATOR: Generator = Generator { name: "schemas", default_cases: 12, ages_tables: true, run };
 
 const STEPS_PER_TABLE_ALTERATION: usize = 10;
 

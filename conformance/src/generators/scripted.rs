@@ -21,18 +21,21 @@ use script::{Action, SCHEMA_SESSION, Step};
 pub const PROTOCOL_GENERATOR: Generator = Generator {
     name: "protocol",
     default_cases: 100,
+    ages_tables: true,
     run: |servers, seed, default_cases, tally| run("protocol", servers, seed, default_cases, tally),
 };
 
 pub const ROUTINES_GENERATOR: Generator = Generator {
     name: "routines",
     default_cases: 100,
+    ages_tables: true,
     run: |servers, seed, cases, tally| run("routines", servers, seed, cases, tally),
 };
 
 pub const ROW_LOCKS_GENERATOR: Generator = Generator {
     name: "row_locks",
     default_cases: 100,
+    ages_tables: true,
     run: |servers, seed, cases, tally| run("row_locks", servers, seed, cases, tally),
 };
 

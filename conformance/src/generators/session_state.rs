@@ -6,7 +6,7 @@ use crate::raw_client::{Message, RawClient, encode_startup};
 use crate::rng::SeededRng;
 use crate::side_by_side::{ComparisonTally, SessionPair, first_error, rows_as_text};
 
-pub const GENERATOR: Generator = Generator { name: "sessions", default_cases: 400, run };
+pub const GENERATOR: Generator = Generator { name: "sessions", default_cases: 400, ages_tables: true, run };
 
 const SET_UP_SQL: &str = "
     CREATE ROLE mover LOGIN SUPERUSER; CREATE ROLE guest; CREATE ROLE visitor;

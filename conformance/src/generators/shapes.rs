@@ -13,7 +13,7 @@ use crate::{ComparisonTally, TestServer, copy_with_postgis, scratch_dir, unused_
 use expressions::{ExpressionGroups, Tolerance};
 use random::{CoordinateSpace, random_dimension_suffix, random_shape};
 
-pub const GENERATOR: Generator = Generator { name: "shapes", default_cases: 200, run };
+pub const GENERATOR: Generator = Generator { name: "shapes", default_cases: 200, ages_tables: true, run };
 
 /// A new shape is chosen as the argument of index searches once in this many cases.
 const CASES_PER_SEARCH_GEOMETRY: usize = 10;

@@ -18,7 +18,7 @@ use families::{FAMILIES, TYPE_DEFINITIONS_SQL};
 use round::FamilyGenerator;
 
 pub const GENERATOR: Generator =
-    Generator { name: "types", default_cases: FAMILIES.len() * CASES_PER_ROUND * 2, run };
+    Generator { name: "types", default_cases: FAMILIES.len() * CASES_PER_ROUND * 2, ages_tables: true, run };
 
 /// The number of statements that run on the same tables.
 const CASES_PER_ROUND: usize = 40;

@@ -269,8 +269,7 @@ impl ServerPair {
                 "{name} had no switchover"
             );
         }
-        // `dumps` builds its schemas in Redoubt alone, and ageing needs the same tables on both servers.
-        assert!(name == "dumps" || !tally.aging_step_counts.is_empty(), "{name} has aged no table");
+        assert!(!generator.ages_tables || !tally.aging_step_counts.is_empty(), "{name} has aged no table");
         tally
     }
 }
