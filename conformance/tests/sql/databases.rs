@@ -153,3 +153,19 @@ fn reset_all_keeps_only_audit_settings_that_the_role_may_not_change() {
         assert_eq!(String::from_utf8_lossy(&output.stdout), "-1\nmod\nddl\noff\noff\norigin\n", "{reset}");
     }
 }
+
+#[test]
+fn a_database_parses_words_by_its_own_text_search_version() {
+    let server = Server::start(&scratch_dir("parser-versions").join("data"));
+    for (version, expected) in
+        [("postgres-15", "2|{ad}"), ("postgres-16", "1|{ad}"), ("postgres-18", "1|{add}")]
+    {
+        let create = format!("CREATE DATABASE \"{version}\"");
+        let query = "SELECT length(to_tsvector('simple', 'a' || chr(8204) || 'b')), ts_lexize('english_stem', 'added')";
+        let (choose, connect) =
+            (format!("SET redoubt.text_search_version = '{version}'"), format!("\\c {version}"));
+        let mut psql = server.psql_command();
+        let output = psql.args(["-qAt", "-c", &choose, "-c", &create, "-c", &connect, "-c", query]).output();
+        assert_eq!(String::from_utf8_lossy(&output.expect("psql runs").stdout).trim(), expected);
+    }
+}

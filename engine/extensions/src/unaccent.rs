@@ -50,7 +50,9 @@ fn define_objects(x: &mut ExtensionDefinition) {
 
 fn unaccent(env: &dyn Env, text: &str) -> PgResult<String> {
     let replacements = match env.text_search_version()? {
-        TextSearchVersion::Redoubt06 | TextSearchVersion::Postgres15 => &REPLACEMENTS_OF_15,
+        TextSearchVersion::Redoubt06 | TextSearchVersion::Postgres15 | TextSearchVersion::Postgres16 => {
+            &REPLACEMENTS_OF_15
+        }
         TextSearchVersion::Postgres18 => &REPLACEMENTS_OF_18,
     };
     let mut plain = String::with_capacity(text.len());

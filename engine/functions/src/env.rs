@@ -187,7 +187,7 @@ pub trait Env {
         Collation::resolve_without_catalog(oid, self.settings().collation)
     }
 
-    /// Returns the version of the database's stemmers and of its `unaccent`.
+    /// Returns the version of the database's text search parser, stemmers and `unaccent`.
     ///
     /// # Errors
     /// Fails if the catalog cannot be read, and with `XX000` if no catalog is available.

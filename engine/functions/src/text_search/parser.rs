@@ -7,6 +7,7 @@
 mod addresses;
 mod markup;
 
+use super::TextSearchVersion;
 use crate::text::unicode::CtypeRules;
 use std::collections::VecDeque;
 use unicode_normalization::char::is_combining_mark;
@@ -15,6 +16,18 @@ use unicode_normalization::char::is_combining_mark;
 const WORD_ENDING_MARKS: &str = "\u{1715}\u{1734}\u{1BF2}\u{1BF3}\u{1CE1}\u{1CF7}\u{302E}\u{302F}\u{A9C0}\
     \u{ABEC}\u{111C0}\u{11235}\u{1134D}\u{116B6}\u{1193D}\u{1D165}\u{1D166}\
     \u{1D16D}\u{1D16E}\u{1D16F}\u{1D170}\u{1D171}\u{1D172}";
+
+/// Whether PostgreSQL continues a word with this character since version 16. These are the format characters,
+/// such as the zero-width non-joiner of Persian, the marks that are new since Unicode 14, and unassigned code points
+/// between them.
+fn continues_word_since_16(c: char) -> bool {
+    matches!(u32::from(c), 0xAD | 0x600..=0x605 | 0x61C | 0x6DD | 0x70F | 0x890..=0x897 | 0x8E2 | 0xECE | 0x180E
+        | 0x200B..=0x200F | 0x202A..=0x202E | 0x2060..=0x206F | 0xFEFF | 0xFFF9..=0xFFFB | 0x10D69..=0x10D6D
+        | 0x10EFC..=0x10EFF | 0x110BD | 0x110C3..=0x110CD | 0x11241 | 0x113BB..=0x113C0 | 0x113CE | 0x113D0 | 0x113D2
+        | 0x113E1..=0x113E2 | 0x11F00..=0x11F01 | 0x11F36..=0x11F3A | 0x11F40 | 0x11F42 | 0x11F5A | 0x13430..=0x13440
+        | 0x13447..=0x13455 | 0x1611E..=0x16129 | 0x1612D..=0x1612F | 0x1BCA0..=0x1BCA3 | 0x1D173..=0x1D17A | 0x1E08F
+        | 0x1E4EC..=0x1E4EF | 0x1E5EE..=0x1E5EF | 0xE0001..=0xE00FF)
+}
 
 macro_rules! kinds {
     ($($kind:ident = $number:literal, $alias:literal, $description:literal;)*) => {
@@ -61,6 +74,7 @@ type TokenKindAndEnd = (Kind, usize);
 pub(crate) struct Tokenizer<'a> {
     text: &'a str,
     ctype_rules: CtypeRules,
+    version: TextSearchVersion,
     offset: usize,
     /// The tokens for the parts of the URL that was just returned, which are still to be returned.
     pending_url_parts: VecDeque<TokenKindAndEnd>,
@@ -89,10 +103,11 @@ impl<'a> Iterator for Tokenizer<'a> {
 }
 
 impl<'a> Tokenizer<'a> {
-    pub(crate) fn new(text: &'a str, ctype_rules: CtypeRules) -> Self {
+    pub(crate) fn new(text: &'a str, ctype_rules: CtypeRules, version: TextSearchVersion) -> Self {
         Tokenizer {
             text,
             ctype_rules,
+            version,
             offset: 0,
             pending_url_parts: VecDeque::new(),
             in_hyphenated_word: false,
@@ -224,7 +239,11 @@ impl<'a> Tokenizer<'a> {
 
     /// Whether a character can continue a word. Combining marks can, although they cannot start one.
     fn can_continue_word(&self, c: char) -> bool {
-        self.is_alphanumeric(c) || !c.is_ascii() && is_combining_mark(c) && !WORD_ENDING_MARKS.contains(c)
+        self.is_alphanumeric(c)
+            || !c.is_ascii()
+                && (is_combining_mark(c) && !WORD_ENDING_MARKS.contains(c)
+                    || matches!(self.version, TextSearchVersion::Postgres16 | TextSearchVersion::Postgres18)
+                        && continues_word_since_16(c))
     }
 
     fn is_space(&self, c: char) -> bool {

@@ -19,7 +19,7 @@ pub(crate) enum Stemmer {
 
 impl Stemmer {
     pub(crate) fn for_language(language: &str, version: TextSearchVersion) -> PgResult<Stemmer> {
-        let is_15 = version == TextSearchVersion::Postgres15;
+        let is_15 = matches!(version, TextSearchVersion::Postgres15 | TextSearchVersion::Postgres16);
         let is_18 = version == TextSearchVersion::Postgres18;
         Ok(match language.to_ascii_lowercase().as_str() {
             "english" if is_18 => Stemmer::Adjusted(english_18),

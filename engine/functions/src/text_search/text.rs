@@ -1,5 +1,6 @@
 //! Converts text to lexemes using a text search configuration, which lists the dictionaries for each kind of token.
 
+use super::TextSearchVersion;
 use super::dictionary::{LexizeResult, TsDictionary, WordLexemes};
 use super::parser::{Kind, TOKEN_TYPES, Tokenizer};
 use super::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector};
@@ -34,6 +35,7 @@ pub(crate) struct AnalyzedToken<'t> {
 pub(crate) struct DocumentTokenizer<'c> {
     ctx: &'c CallContext<'c>,
     ctype_rules: CtypeRules,
+    version: TextSearchVersion,
     mapping: Arc<TsMapping>,
     dictionaries: FxHashMap<Oid, Arc<TsDictionary>>,
     /// The last position assigned. Stop words take a position, but tokens that no dictionary recognizes do not.
@@ -46,6 +48,7 @@ impl<'c> DocumentTokenizer<'c> {
         Ok(DocumentTokenizer {
             ctx,
             ctype_rules,
+            version: ctx.env.text_search_version()?,
             mapping,
             dictionaries: FxHashMap::default(),
             last_position: 0,
@@ -57,7 +60,8 @@ impl<'c> DocumentTokenizer<'c> {
         text: &'t str,
         mut each: impl FnMut(AnalyzedToken<'t>) -> PgResult<()>,
     ) -> PgResult<()> {
-        let (mut tokens, mut ahead) = (Tokenizer::new(text, self.ctype_rules).fuse(), VecDeque::new());
+        let (mut tokens, mut ahead) =
+            (Tokenizer::new(text, self.ctype_rules, self.version).fuse(), VecDeque::new());
         while let Some((kind, text)) = ahead.pop_front().or_else(|| tokens.next()) {
             self.ctx.env.check_interrupts()?;
             if !self.accept_word_length(text) {
@@ -222,7 +226,8 @@ fn token_rows<'t, const N: usize>(
 
 fn ts_parse(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     check_is_default_parser(arg(args, 0)?)?;
-    let tokens = Tokenizer::new(arg(args, 1)?, CtypeRules::for_database(ctx.env));
+    let tokens =
+        Tokenizer::new(arg(args, 1)?, CtypeRules::for_database(ctx.env), ctx.env.text_search_version()?);
     token_rows(["token"], tokens.map(|(kind, text)| (kind as i32, [text])))
 }
 

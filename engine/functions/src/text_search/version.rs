@@ -2,7 +2,7 @@
 
 use redoubt_version::PostgresVersion;
 
-/// The version of a database's stemmers and of its `unaccent`. Indexes, constraints and stored `tsvector` values depend
+/// The version of a database's parser, stemmers and `unaccent`. Indexes, constraints and stored `tsvector` values depend
 /// on it, so a database that has data keeps it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextSearchVersion {
@@ -10,6 +10,8 @@ pub enum TextSearchVersion {
     Redoubt06,
     /// The rules of PostgreSQL 15.
     Postgres15,
+    /// The rules for data from PostgreSQL 16 and 17: the parser of 18, and otherwise those of 15.
+    Postgres16,
     /// The rules of PostgreSQL 18.
     Postgres18,
 }
@@ -17,7 +19,11 @@ pub enum TextSearchVersion {
 impl TextSearchVersion {
     /// Returns the version that is closest to the rules of a major version of PostgreSQL.
     pub fn of_postgres(major: u32) -> Self {
-        if major < 18 { Self::Postgres15 } else { Self::Postgres18 }
+        match major {
+            ..16 => Self::Postgres15,
+            16 | 17 => Self::Postgres16,
+            _ => Self::Postgres18,
+        }
     }
 
     /// Returns the version that this cluster's empty databases have.
@@ -30,13 +36,14 @@ impl TextSearchVersion {
         match self {
             Self::Redoubt06 => "redoubt-0.6",
             Self::Postgres15 => "postgres-15",
+            Self::Postgres16 => "postgres-16",
             Self::Postgres18 => "postgres-18",
         }
     }
 
     /// Returns the version with this name.
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Redoubt06, Self::Postgres15, Self::Postgres18]
+        [Self::Redoubt06, Self::Postgres15, Self::Postgres16, Self::Postgres18]
             .into_iter()
             .find(|version| version.name() == name)
     }

@@ -424,7 +424,7 @@ parameters! {
     StatementMemory "redoubt.statement_memory" ParameterKind::Int(1024, MAX_INT, Unit::KB), "1048576", Superuser, [], "Resource Usage / Memory", "Memory limit of a session's statements for data that cannot spill to temporary files.";
     SwitchoverWait "redoubt.switchover_wait_ms" ParameterKind::Int(0, 600_000, Unit::Ms), "250", Sighup, [], "Redoubt", "How long a writer that steps down waits for running transactions.";
     ExtensionPath "redoubt.extension_path" ParameterKind::Text, "/usr/share/postgresql/15/extension", Superuser, [SuperuserOnly], "Redoubt", "Directories of extensions' control files, with colons between them.";
-    TextSearchVersion "redoubt.text_search_version" ParameterKind::Enum(&["auto", "postgres-15", "postgres-18", "redoubt-0.6"]), "auto", User, [], "Redoubt", "Rules of the stemmers and of unaccent in new databases.";
+    TextSearchVersion "redoubt.text_search_version" ParameterKind::Enum(&["auto", "postgres-15", "postgres-16", "postgres-18", "redoubt-0.6"]), "auto", User, [], "Redoubt", "Rules of the text search parser, the stemmers and unaccent in new databases.";
     TsearchData "redoubt.tsearch_data" ParameterKind::Text, "/usr/share/postgresql/15/tsearch_data", Postmaster, [SuperuserOnly], "Redoubt", "Directory of the files of text search dictionaries.";
     VerifyPlans "redoubt.verify_plans" ParameterKind::Bool, "off", Superuser, [NotInSample], "Developer Options", "Whether each plan is checked for the columns, row marks and orders that its nodes need.";
     WriterConsolePort "redoubt.writer_console_port" ParameterKind::Int(0, 65_535, Unit::None), "0", Postmaster, [], "Redoubt", "Port that always leads to the console of the writer, at the host of redoubt.console_address; 0 is none.";
