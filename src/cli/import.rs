@@ -5,6 +5,7 @@ use crate::error::{Context, Error, Result};
 use crate::import::{self, AbortedOperation, Finding, Options, connection};
 use clap::Args;
 use redoubt_commands::remote::ConnectionInfo;
+use redoubt_functions::collation::CollatorVersion;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -49,6 +50,9 @@ pub(super) struct Arguments {
     /// Declares that you have created, changed or dropped an object on the target yourself.
     #[arg(long, value_name = "OBJECT")]
     assume: Vec<String>,
+    /// The sort order of the database and its collations, in place of the source's, such as glibc-2.26.
+    #[arg(long, value_name = "VERSION", value_parser = parse_collation_version)]
+    collation_version: Option<CollatorVersion>,
     /// How many tables are copied, indexed or compared at once.
     #[arg(short, long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: u16,
@@ -65,7 +69,11 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         parse_without_password(&arguments.source, connection::SOURCE_PASSWORD_ENV_VAR).context("source")?;
     let target =
         parse_without_password(&arguments.target, connection::TARGET_PASSWORD_ENV_VAR).context("target")?;
-    let (source, target) = connection::apply_defaults(source, target)?;
+    let (source, mut target) = connection::apply_defaults(source, target)?;
+    if let Some(version) = arguments.collation_version {
+        let options = target.get("options").unwrap_or_default();
+        target.set("options", &format!("{options} -c redoubt.collation_version={}", version.name()));
+    }
     let options = Options {
         subscription_connection: with_conninfo_overrides(&source, arguments.subscription_connection)
             .context("--subscription-connection")?,
@@ -105,6 +113,12 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             "The target follows the source. Stop the source's writers, then add --cutover to this command.",
         )
     }
+}
+
+fn parse_collation_version(name: &str) -> std::result::Result<CollatorVersion, String> {
+    CollatorVersion::from_libc_name(name).ok_or_else(|| {
+        format!("use one of {}", CollatorVersion::OF_LIBC.map(CollatorVersion::name).join(", "))
+    })
 }
 
 fn with_conninfo_overrides(info: &ConnectionInfo, key_words: Option<String>) -> Result<ConnectionInfo> {

@@ -146,7 +146,9 @@ pub(super) fn check_prerequisites(
             target.run("ROLLBACK")?;
         }
     }
+    let mut findings = Vec::new();
     if journal.phase() == ImportPhase::New {
+        findings = collation::check_refused_orders(source, target, exists)?;
         problems.extend(source.query_column(SOURCE_PROBLEMS_SQL)?);
         problems.extend(target.query_column(TARGET_PROBLEMS_SQL)?);
         if exists {
@@ -176,7 +178,8 @@ pub(super) fn check_prerequisites(
         }
         notes.extend(version_advice(version, target.major_version()));
     }
-    Ok(problems.into_iter().map(Finding::Problem).chain(notes.into_iter().map(Finding::Note)).collect())
+    findings.extend(problems.into_iter().map(Finding::Problem).chain(notes.into_iter().map(Finding::Note)));
+    Ok(findings)
 }
 
 /// Recommends the oldest PostgreSQL version that supports all of the source's SQL, unless the target already has that

@@ -2,13 +2,15 @@
 //! source's values the same way.
 
 use super::check::Finding;
-use super::connection::Connection;
+use super::connection::{Connection, sqlstate_of};
 use super::database::Locale;
 use crate::error::Result;
+use redoubt_error::code;
 use redoubt_functions::collation::CollatorVersion;
 use redoubt_functions::quote_literal;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+const DEFAULT_COLLATION_OID: &str = "100";
 /// A query that lists the collations used by user columns. It omits the database's default collation, and collations
 /// that sort by code point.
 const NAMED_COLLATIONS_SQL: &str = "
@@ -38,7 +40,8 @@ pub(super) fn detect_glibc_version(server: &mut Connection) -> Result<Option<Col
     Ok(CollatorVersion::from_remote_version(&of_others))
 }
 
-/// Makes the databases and collations that this target session creates use the source's collation version.
+/// Makes the databases and collations that this target session creates use the source's collation version,
+/// unless the user has chosen one.
 pub(super) fn adopt_source_collation_version(source: &mut Connection, target: &mut Connection) -> Result<()> {
     let Some(mut version) = detect_glibc_version(source)? else { return Ok(()) };
     // A source that knows the second revision has the first in the names of the locales that keep it.
@@ -48,50 +51,137 @@ pub(super) fn adopt_source_collation_version(source: &mut Connection, target: &m
         version = version.latest_revision();
     }
     target.run(&format!(
-        "SELECT set_config(name, '{}', false) FROM pg_settings WHERE name = 'redoubt.collation_version'",
+        "SELECT set_config(name, '{}', false) FROM pg_settings
+         WHERE name = 'redoubt.collation_version' AND source <> 'client'",
         version.name()
     ))
 }
 
+/// A collation that the source's columns use.
+struct SourceCollation {
+    oid: String,
+    name: String,
+    /// The SQL that creates its counterpart on the target, in a transaction that will be rolled back.
+    create_sql: String,
+    name_on_target: &'static str,
+}
+
+impl SourceCollation {
+    /// Lists the collations that do not sort by code point. `exists` is whether `target` is connected to the target
+    /// database.
+    fn list(source: &mut Connection, target: &mut Connection, exists: bool) -> Result<Vec<Self>> {
+        if !exists {
+            adopt_source_collation_version(source, target)?;
+        }
+        let default = |create_sql, name_on_target| SourceCollation {
+            oid: DEFAULT_COLLATION_OID.into(),
+            name: "\"default\"".into(),
+            create_sql,
+            name_on_target,
+        };
+        let (own, mut collations) = (Locale::read(source)?, Vec::new());
+        if !exists && own.is_linguistic() {
+            collations
+                .push(default(own.closest_supported_by(target).locale_probe_sql(), "redoubt_import.locale"));
+        } else if exists && (own.is_linguistic() || Locale::read(target)?.is_linguistic()) {
+            collations.push(default("SELECT".into(), "\"default\""));
+        }
+        for [oid, name, provider, locale] in source.query_rows(NAMED_COLLATIONS_SQL)? {
+            let locale = quote_literal(&locale);
+            let create_sql = format!(
+                "CREATE SCHEMA redoubt_import_order;
+                 CREATE COLLATION redoubt_import_order.locale (provider = {provider}, locale = {locale})"
+            );
+            collations.push(SourceCollation {
+                oid,
+                name,
+                create_sql,
+                name_on_target: "redoubt_import_order.locale",
+            });
+        }
+        Ok(collations)
+    }
+
+    /// Sorts values on the target, under `version` if one is given. The inner result fails if the target cannot create
+    /// the collation.
+    fn sort_on_target(
+        &self,
+        target: &mut Connection,
+        values: &BTreeSet<String>,
+        version: Option<CollatorVersion>,
+    ) -> Result<Result<Vec<String>>> {
+        let choice =
+            version.map(|version| format!("SET LOCAL redoubt.collation_version = '{}';", version.name()));
+        target.run("BEGIN")?;
+        let created = target.run(&(choice.unwrap_or_default() + &self.create_sql));
+        let sorted = created.and_then(|()| sort_on_server(target, values, self.name_on_target));
+        target.run("ROLLBACK").map(|()| sorted)
+    }
+
+    /// Says which of the target's orders is nearest to this collation on a sample of the source's values, and how to
+    /// choose it.
+    fn recommend_version(&self, source: &mut Connection, target: &mut Connection) -> Result<Option<String>> {
+        let values = sample_values(source, &self.oid)?;
+        let expected = sort_on_server(source, &values, &self.name)?;
+        // Of equally good orders, the source's own release of glibc is the most likely to fit other values too.
+        let release = detect_glibc_version(source)?.map(CollatorVersion::first_revision);
+        let mut candidates = Vec::new();
+        for version in CollatorVersion::OF_LIBC {
+            let Ok(found) = self.sort_on_target(target, &values, Some(version))? else { continue };
+            let positions = BTreeMap::from_iter(found.iter().zip(0_usize..));
+            let inversions =
+                expected.windows(2).filter(|pair| positions.get(&pair[0]) > positions.get(&pair[1]));
+            candidates.push((inversions.count(), Some(version.first_revision()) != release, version.name()));
+        }
+        Ok(candidates.into_iter().min_by_key(|(inversions, is_other, _)| (*inversions, *is_other)).map(|best| {
+            let (count, (inversions, _, version)) = (values.len(), best);
+            let fit = match inversions {
+                0 => format!("which sorts a sample of {count} of your values as the source does"),
+                _ => format!("the nearest order, which swaps {inversions} neighbours in a sample of {count} of your values"),
+            };
+            format!("add --collation-version {version}, {fit}")
+        }))
+    }
+}
+
+/// Reports the collations whose order the target refuses, each with the order that can replace it.
+pub(super) fn check_refused_orders(
+    source: &mut Connection,
+    target: &mut Connection,
+    exists: bool,
+) -> Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    for collation in SourceCollation::list(source, target, exists)? {
+        let Err(error) = collation.sort_on_target(target, &BTreeSet::new(), None)? else { continue };
+        if sqlstate_of(&error) == Some(code::FEATURE_NOT_SUPPORTED)
+            && let Some(remedy) = collation.recommend_version(source, target)?
+        {
+            let text =
+                format!("the target lacks the sort order of the collation {}; {remedy}", collation.name);
+            // A named collation may also be excluded, or created by the user.
+            let is_default = collation.oid == DEFAULT_COLLATION_OID;
+            findings.push(if is_default { Finding::Problem(text) } else { Finding::Note(text) });
+        }
+    }
+    Ok(findings)
+}
+
 /// Returns a warning for each collation under which the two servers sort a sample of the source's values differently.
-/// `exists` is whether `target` is connected to the target database.
 pub(super) fn compare_sort_orders(
     source: &mut Connection,
     target: &mut Connection,
     exists: bool,
 ) -> Result<Vec<Finding>> {
-    if !exists {
-        adopt_source_collation_version(source, target)?;
-    }
-    // For each collation: its OID and name on the source, and the SQL that creates it and its name on the target.
-    let mut collations = Vec::new();
-    let (own, default) = (Locale::read(source)?, "\"default\"".to_owned());
-    if !exists && own.is_linguistic() {
-        let made = own.closest_supported_by(target).locale_probe_sql();
-        collations.push(("100".to_owned(), default, made, "redoubt_import.locale"));
-    } else if exists && (own.is_linguistic() || Locale::read(target)?.is_linguistic()) {
-        collations.push(("100".to_owned(), default, "SELECT".to_owned(), "\"default\""));
-    }
-    for [oid, name, provider, locale] in source.query_rows(NAMED_COLLATIONS_SQL)? {
-        let locale = quote_literal(&locale);
-        let made = format!(
-            "CREATE SCHEMA redoubt_import_order;
-             CREATE COLLATION redoubt_import_order.locale (provider = {provider}, locale = {locale})"
-        );
-        collations.push((oid, name, made, "redoubt_import_order.locale"));
-    }
     let mut findings = Vec::new();
-    for (oid, name, made, on_target) in collations {
-        let values = sample_values(source, &oid)?;
-        let expected = sort_on_server(source, &values, &name)?;
-        target.run("BEGIN")?;
-        let found = target.run(&made).and_then(|()| sort_on_server(target, &values, on_target));
-        target.run("ROLLBACK")?;
+    for collation in SourceCollation::list(source, target, exists)? {
+        let values = sample_values(source, &collation.oid)?;
+        let expected = sort_on_server(source, &values, &collation.name)?;
         // The dry run reports any collation that the target cannot create.
-        let Ok(found) = found else { continue };
+        let Ok(found) = collation.sort_on_target(target, &values, None)? else { continue };
         if let Some((first, second)) = expected.iter().zip(&found).find(|(a, b)| a != b) {
             findings.push(Finding::Warning(format!(
-                "the target sorts text differently under the collation {name}: {} comes before {} only on the source",
+                "the target sorts text differently under the collation {}: {} comes before {} only on the source",
+                collation.name,
                 quote_literal(first),
                 quote_literal(second)
             )));

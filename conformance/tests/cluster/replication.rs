@@ -29,11 +29,11 @@ impl Postgres {
         Postgres::from_suite(&Suite::fetch().expect("PostgreSQL"))
     }
 
-    /// Starts PostgreSQL with the locale `en_US.UTF-8`, compiled from the system's locale sources.
-    pub(crate) fn start_with_en_us_locale() -> Postgres {
+    /// Starts PostgreSQL with a UTF-8 locale such as `en_US`, compiled from the system's locale sources.
+    pub(crate) fn start_with_locale(name: &str) -> Postgres {
         let home = scratch_dir("postgresql");
         let mut localedef = std::process::Command::new("localedef");
-        localedef.args(["-i", "en_US", "-f", "UTF-8"]).arg(home.join("en_US.UTF-8"));
+        localedef.args(["-i", name, "-f", "UTF-8"]).arg(home.join(format!("{name}.UTF-8")));
         assert!(localedef.status().expect("localedef runs").success());
         Postgres::start_in(&Suite::fetch().expect("PostgreSQL"), home, true)
     }

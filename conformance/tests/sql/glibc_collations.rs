@@ -146,6 +146,20 @@ fn corrected_locales_sort_as_in_glibc_and_unmatched_ones_are_refused() {
         );
         assert_eq!(psql_output(&server, "postgres", &sql), expected);
     }
+    for (locale, expected) in [
+        ("hu_HU", "ár|ara|cukor|csak|kassza|kaszt|ózon|öröm|őz|zab|zsák"),
+        ("lt_LT", "akis|ąsa|avis|ėjo|ežeras|ikrai|įmonė|yla|jūra|ūkis|upė"),
+        ("uk_UA", "гора|ґанок|ера|єдність|исла|іній|їжак|яма|apple"),
+        ("vi_VN", "ba|bả|bạ|bà|bã|bá|băn|dư|đa"),
+        ("ar_EG", "آب|أب|اب|باب|بيت|تاب|ثوب|سؤال|سور"),
+        ("hi_IN", "अगर|अंक|आम|कमल|काम|कंबल|क्षमा|ज्ञान"),
+    ] {
+        let sql = format!(
+            "CREATE COLLATION \"old {locale}\" (locale = '{locale}.UTF-8@glibc-2.26-r2');
+             SELECT w FROM string_to_table('{expected}', '|') w ORDER BY w COLLATE \"old {locale}\""
+        );
+        assert_eq!(psql_output(&server, "postgres", &sql), expected);
+    }
     for (database, locale, expected) in [
         ("new", "lt_LT.UTF-8", "lt_LT.UTF-8|glibc-2.28-r2|f"),
         ("old", "lt_LT.UTF-8@glibc-2.28", "lt_LT.UTF-8@glibc-2.28|glibc-2.28|t"),

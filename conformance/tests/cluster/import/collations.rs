@@ -14,7 +14,7 @@ const CREATE_PEOPLE_SQL: &str = "
 #[test]
 fn import_selects_and_verifies_the_collation_sort_order() {
     let (mut servers, mut admin, _) =
-        Servers::start_with(Postgres::start_with_en_us_locale(), "--postgres-version=15");
+        Servers::start_with(Postgres::start_with_locale("en_US"), "--postgres-version=15");
     admin.run("CREATE DATABASE english TEMPLATE template0 LOCALE 'en_US.UTF-8'");
     let mut old =
         Client::connect_at(loopback_address(servers.postgres.target.port), "english").expect("a session");
@@ -38,4 +38,25 @@ fn import_selects_and_verifies_the_collation_sort_order() {
     ] {
         new.assert_result(query, &old.run(query));
     }
+}
+
+#[test]
+fn import_names_an_order_that_can_replace_a_refused_one() {
+    let (mut servers, mut admin, _) =
+        Servers::start_with(Postgres::start_with_locale("km_KH"), "--postgres-version=15");
+    admin.run("CREATE DATABASE khmer TEMPLATE template0 LOCALE 'km_KH.UTF-8'");
+    let mut old =
+        Client::connect_at(loopback_address(servers.postgres.target.port), "khmer").expect("a session");
+    old.run("CREATE TABLE words (w text PRIMARY KEY); INSERT INTO words VALUES ('ក'), ('ខ'), ('គ')");
+    servers.source_uri = uri(servers.postgres.target.port, "khmer");
+    servers.target_uri = uri(servers.redoubt.port, "khmer");
+    let remedy =
+        "add --collation-version glibc-2.28, which sorts a sample of 3 of your values as the source does";
+    servers.assert_fails(&["--check"], &[remedy]);
+    servers.assert_fails(&[], &[remedy]);
+    servers.assert_succeeds(&["--check", "--collation-version=glibc-2.28"], &["No problems found"]);
+    servers.assert_succeeds(&["--collation-version=glibc-2.28"], &[]);
+    let mut new = Client::connect_at(loopback_address(servers.redoubt.port), "khmer").expect("a session");
+    new.assert_result("SELECT datcollate FROM pg_database WHERE datname = 'khmer'", "km_KH.UTF-8@glibc-2.28");
+    new.assert_result("SELECT string_agg(w, '' ORDER BY w) FROM words", "កខគ");
 }

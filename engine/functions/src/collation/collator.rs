@@ -30,6 +30,14 @@ pub enum CollatorVersion {
 impl CollatorVersion {
     /// The version of a `libc` locale for which nothing asks for another.
     pub const LIBC_DEFAULT: CollatorVersion = CollatorVersion::Glibc228R2;
+    /// The versions that a `libc` locale can have.
+    pub const OF_LIBC: [CollatorVersion; 5] = [
+        CollatorVersion::Glibc228R2,
+        CollatorVersion::Glibc226R2,
+        CollatorVersion::Glibc228,
+        CollatorVersion::Glibc226,
+        CollatorVersion::Icu,
+    ];
 
     /// Returns the version string that the catalogs store.
     pub const fn name(self) -> &'static str {
@@ -83,15 +91,7 @@ impl CollatorVersion {
 
     /// Parses a version string, accepting only the versions that the provider `libc` can have.
     pub fn from_libc_name(name: &str) -> Option<CollatorVersion> {
-        [
-            CollatorVersion::Icu,
-            CollatorVersion::Glibc226,
-            CollatorVersion::Glibc228,
-            CollatorVersion::Glibc226R2,
-            CollatorVersion::Glibc228R2,
-        ]
-        .into_iter()
-        .find(|version| version.name() == name)
+        Self::OF_LIBC.into_iter().find(|version| version.name() == name)
     }
 
     /// Parses the version string of a `libc` collation on another server. That server may be Redoubt, or PostgreSQL,

@@ -16,6 +16,7 @@
 //! | `alphabet:uk` | the rules begin with that language's first revision |
 //! | `upper-first` | upper case sorts first |
 //! | `forward`, `backward` | no accents are compared backwards, or those of Latin letters too |
+//! | `forward:…` | the accents of these letters and of all contractions are not compared backwards |
 //! | `cyrillic-first` | Cyrillic sorts before Latin |
 //! | `pinyin` | Chinese characters sort as in `pinyin.txt` |
 //! | `unmatched` | we cannot match the locale, and refuse it |
@@ -86,8 +87,11 @@ impl Correction {
         }
         let marks = self.argument("accents:").unwrap_or_default().chars();
         let marks = Vec::from_iter(marks.map(|mark| weigher.accent_weight(mark)));
-        for weights in elements.values_mut() {
-            weights.has_backward_accents &= !self.has("forward");
+        let (is_all_forward, forward_letters) = (self.has("forward"), self.argument("forward:"));
+        for (text, weights) in &mut elements {
+            let is_among =
+                |letters: &str| text.chars().nth(1).is_some() || letters.contains(&text.to_lowercase());
+            weights.has_backward_accents &= !is_all_forward && !forward_letters.is_some_and(is_among);
             for accent in &mut weights.accents {
                 if let Some(at) = marks.iter().position(|mark| mark == accent) {
                     *accent = vec![0, at as u8];
