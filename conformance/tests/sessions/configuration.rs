@@ -70,3 +70,29 @@ fn the_log_contains_the_configured_entries() {
     expect(" ms  statement: TABLE t\n");
     expect("LOG:  disconnection: session time: 0:0");
 }
+
+#[test]
+fn privileges_on_parameters_apply_to_the_startup_packet() {
+    let server = start("startup-privileges", &[]);
+    server.psql(
+        "CREATE ROLE tuners; CREATE USER ann IN ROLE tuners; CREATE USER bob;
+         GRANT SET ON PARAMETER deadlock_timeout, log_disconnections TO tuners;
+         GRANT ALTER SYSTEM ON PARAMETER deadlock_timeout, lo_compat_privileges TO ann, bob",
+    );
+    for (user, name, value, is_allowed) in [
+        ("ann", "Deadlock_Timeout", "5s", true),
+        ("ann", "log_disconnections", "on", true),
+        ("ann", "lo_compat_privileges", "on", false),
+        ("bob", "deadlock_timeout", "5s", false),
+        ("bob", "log_disconnections", "on", false),
+    ] {
+        let mut psql = server.psql_command();
+        psql.env("PGOPTIONS", format!("-c {name}={value}")).args(["-U", user, "-d", "postgres", "-Atc"]);
+        let output = psql.arg(format!("SHOW {name}")).output().expect("psql runs");
+        let text = String::from_utf8_lossy(if is_allowed { &output.stdout } else { &output.stderr });
+        assert!(
+            text.contains(if is_allowed { value } else { "permission denied to set" }),
+            "{user} {name}: {text}"
+        );
+    }
+}

@@ -10,6 +10,7 @@ use redoubt_commands::ddl::database_lock_tag;
 use redoubt_commands::scram::{KEY_BYTES, Verifier};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
 use redoubt_functions::{Datum, Oid, timestamp};
+use redoubt_statement::privileges::may_set_superuser_parameter;
 use redoubt_statement::settings::{Context, Parameter, SettingSource, Settings};
 use redoubt_txn::{Backend, Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
@@ -34,6 +35,20 @@ pub(crate) struct LoginInfo {
 }
 
 impl LoginInfo {
+    /// Whether the user may set a parameter that is reserved for superusers.
+    pub(crate) fn may_set_superuser_parameter(
+        &self,
+        instance: &Instance,
+        backend: &Arc<Backend>,
+        name: &str,
+    ) -> PgResult<bool> {
+        if self.superuser {
+            return Ok(true);
+        }
+        let txn = instance.shared.engine.txns().begin(backend, Isolation::ReadCommitted);
+        with_catalog(instance, &txn, |catalog| may_set_superuser_parameter(catalog, self.user, name))
+    }
+
     /// Applies the settings stored for the database and the role. A setting that is no longer valid is skipped with a
     /// warning.
     pub(crate) fn apply_stored_settings(

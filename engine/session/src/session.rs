@@ -178,7 +178,7 @@ impl Session {
         let (now, seen_reload_count) = (timestamp::now_us(), instance.reload_count());
         let found =
             crate::login::look_up_login(instance, &backend, &registration, &user, &database_name, &start)?;
-        let (settings, warnings) = Self::initial_settings(instance, &start, &user, &found, roles)?;
+        let (settings, warnings) = Self::initial_settings(instance, &backend, &start, &user, &found, roles)?;
         let replication = crate::replication::admit_replication_connection(
             instance,
             &registration,
@@ -247,6 +247,7 @@ impl Session {
     /// then the startup packet's. Also returns the warnings about stored settings that could not be applied.
     fn initial_settings(
         instance: &Instance,
+        backend: &Arc<Backend>,
         start: &SessionStart,
         user: &str,
         found: &LoginInfo,
@@ -254,7 +255,8 @@ impl Session {
     ) -> PgResult<(Settings, Vec<PgError>)> {
         let mut settings = (*instance.settings()).clone();
         let warnings = found.apply_stored_settings(&mut settings, roles);
-        apply_startup_settings(&mut settings, &start.parameters, found.superuser, roles)?;
+        let is_privileged = |name: &str| found.may_set_superuser_parameter(instance, backend, name);
+        apply_startup_settings(&mut settings, &start.parameters, &is_privileged, roles)?;
         settings.set_internal(Parameter::SessionAuthorization, user);
         settings.set_internal(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
         Ok((settings, warnings))

@@ -8,13 +8,13 @@ use redoubt_statement::settings::{SettingSource, Settings};
 pub(crate) fn apply_startup_settings(
     settings: &mut Settings,
     parameters: &[(String, String)],
-    superuser: bool,
+    is_privileged: &dyn Fn(&str) -> PgResult<bool>,
     roles: &mut LoginRoleSettings,
 ) -> PgResult<()> {
     let mut set =
         |name: &str, value: &str| match roles.store_if_role_setting(name, value, SettingSource::Client) {
             true => Ok(()),
-            false => settings.set_from_startup_packet(name, value, superuser),
+            false => settings.set_from_startup_packet(name, value, is_privileged),
         };
     for (name, value) in parameters {
         match name.as_str() {
@@ -82,7 +82,7 @@ mod tests {
             let got = match apply_startup_settings(
                 &mut Settings::default(),
                 &parameters,
-                superuser,
+                &|_| Ok(superuser),
                 &mut LoginRoleSettings::default(),
             ) {
                 Ok(()) => "taken".to_string(),

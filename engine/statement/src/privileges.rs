@@ -492,12 +492,14 @@ impl Transaction<'_> {
 
     /// Whether the current role is treated as a superuser when setting this parameter.
     pub fn is_superuser_for_parameter(self, name: &str) -> PgResult<bool> {
-        match Parameter::by_name(name).map(|parameter| parameter.definition().context) {
-            Some(crate::settings::Context::Superuser) => Ok(self
-                .has_parameter_privilege(name, Privileges::SET)?
-                || crate::settings::may_rds_superuser_set(name) && self.is_rds_administrator()?),
-            _ => Ok(self.session_info.is_superuser()),
+        let needs_privilege = Parameter::by_name(name)
+            .is_some_and(|parameter| parameter.definition().context == crate::settings::Context::Superuser);
+        if self.session_info.is_superuser() || !needs_privilege {
+            return Ok(self.session_info.is_superuser());
         }
+        self.ensure_transaction()?;
+        let scope = StatementScope::with_latest_snapshot(self)?;
+        may_set_superuser_parameter(scope.catalog(), self.session_info.user_oid(), name)
     }
 
     /// Whether the current role is a superuser or has been granted a privilege on a parameter.
@@ -507,12 +509,18 @@ impl Transaction<'_> {
         }
         self.ensure_transaction()?;
         let scope = StatementScope::with_latest_snapshot(self)?;
-        let Some(acl) = scope.catalog().parameter_acl(name)?.and_then(|row| row.paracl) else {
-            return Ok(false);
-        };
-        let roles = scope.catalog().role_and_memberships(self.session_info.user_oid(), true)?;
-        Ok(acl.effective_privileges(|role| roles.contains(&role)).contains(privilege))
+        scope.catalog().is_granted_on_parameter(self.session_info.user_oid(), name, privilege)
     }
+}
+
+/// Whether a role that is not a superuser may set a parameter that is otherwise reserved for superusers.
+pub fn may_set_superuser_parameter(
+    catalog: redoubt_catalog::CatalogView<'_>,
+    role: Oid,
+    name: &str,
+) -> PgResult<bool> {
+    Ok(catalog.is_granted_on_parameter(role, name, Privileges::SET)?
+        || crate::settings::may_rds_superuser_set(name) && catalog.is_rds_administrator(role)?)
 }
 
 /// Builds a permission error, with PostgreSQL 15's message `old` or with the later wording, which says what was denied

@@ -181,17 +181,23 @@ impl Settings {
     }
 
     /// Sets a parameter's base value, which RESET restores, from a client's startup packet. The client needs the same
-    /// privileges as for SET.
+    /// privileges as for SET: `is_privileged` is asked about a parameter that is reserved for superusers.
     ///
     /// # Errors
     /// `42501` or `55P02` if the client may not set the parameter, `42704` for an unknown name, `22023` for an invalid
     /// value.
-    pub fn set_from_startup_packet(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<()> {
+    pub fn set_from_startup_packet(
+        &mut self,
+        name: &str,
+        text: &str,
+        is_privileged: &dyn Fn(&str) -> PgResult<bool>,
+    ) -> PgResult<()> {
         if let Some(parameter) = self.assignable_parameter(name) {
             match parameter.definition().context {
                 Context::Backend => {}
-                Context::SuperuserBackend if superuser => {}
-                _ => check_context_allows_set(parameter, superuser)?,
+                Context::Superuser | Context::SuperuserBackend
+                    if is_privileged(parameter.definition().name)? => {}
+                _ => check_context_allows_set(parameter, false)?,
             }
         }
         self.set_base_value(name, text, SettingSource::Client)

@@ -72,6 +72,16 @@ impl CatalogView<'_> {
         Ok(self.probe(crate::index_oids::PARAMETER_ACL_NAME, &key)?.pop())
     }
 
+    /// Whether a role has been granted a privilege on a configuration parameter.
+    ///
+    /// # Errors
+    /// Fails if a catalog page cannot be read.
+    pub fn is_granted_on_parameter(&self, role: Oid, name: &str, privilege: Privileges) -> PgResult<bool> {
+        let Some(acl) = self.parameter_acl(name)?.and_then(|row| row.paracl) else { return Ok(false) };
+        let roles = self.role_and_memberships(role, true)?;
+        Ok(acl.effective_privileges(|role| roles.contains(&role)).contains(privilege))
+    }
+
     /// Whether `role` is a member of the role `of`, regardless of membership options, or is a superuser.
     ///
     /// # Errors
