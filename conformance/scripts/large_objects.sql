@@ -43,3 +43,19 @@ select encode(lo_get(:LASTOID, 0, 16), 'escape');
 drop owned by visitor;
 drop role visitor;
 select oid, (select count(*) from pg_largeobject) from pg_largeobject_metadata order by 1;
+-- A descriptor for reading does not see its own transaction's later writes.
+select lo_from_bytea(5001, 'abc');
+begin;
+select lo_open(5001, 262144);
+select lo_put(5001, 0, 'xyzw');
+select lo_open(5001, 262144);
+select lo_truncate(lo_open(5001, 131072), 1);
+select loread(0, 10), lo_lseek(0, 0, 2), loread(1, 10), lo_lseek(1, 0, 2);
+select lo_put(5001, 0, '1'), lo_get(5001), loread(lo_open(5001, 393216), 10);
+do $$ declare object oid; bytes bytea; written int; begin
+  object := lo_from_bytea(0, 'q'); bytes := lo_get(object); raise notice '%', bytes;
+  written := lowrite(lo_open(object, 131072), 'zz'); bytes := loread(lo_open(object, 262144), 5); raise notice '%', bytes;
+  perform lo_put(object, 2, 'y'); raise notice '%', lo_get(object);
+end $$;
+select lo_get(lo_from_bytea(5002, 'new'));
+rollback;

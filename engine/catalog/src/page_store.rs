@@ -79,8 +79,9 @@ impl<'a> PageStore<'a> {
         PageStore { snapshot_refresh: Some(following), ..self.at_snapshot(self.snapshot()) }
     }
 
+    /// Returns a store that also hides the transaction's own writes after `snapshot`. Its lookups must not be cached.
     #[inline]
-    pub(crate) fn at_snapshot(&self, snapshot: Snapshot) -> Self {
+    pub fn at_snapshot(&self, snapshot: Snapshot) -> Self {
         PageStore { initial_snapshot: snapshot, snapshot_refresh: None, ..*self }
     }
 

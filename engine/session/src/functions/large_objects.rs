@@ -81,8 +81,8 @@ struct OpenLargeObject {
     oid: Oid,
     descriptor_number: i32,
     position: u64,
-    /// The snapshot of a read-only descriptor, taken when it was opened. `None` for a writable descriptor, which sees
-    /// the latest commits.
+    /// The snapshot of a read-only descriptor, taken when it was opened. It hides the transaction's own later writes
+    /// too. `None` for a writable descriptor, which sees those and the latest commits.
     snapshot: Option<Snapshot>,
     subtransaction_level: usize,
 }
@@ -121,9 +121,15 @@ impl OpenLargeObject {
         env: &Env<'_>,
         read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
     ) -> PgResult<T> {
-        let snapshot = self.snapshot.clone().map_or_else(|| env.tx.txn().latest_snapshot(), Ok)?;
-        let shared = &env.session_info.shared;
-        read(PageStore::new(&shared.engine, &shared.catalog, env.tx.catalog, env.tx.txn(), &snapshot).view())
+        let (shared, txn) = (&env.session_info.shared, env.tx.txn());
+        let store = |snapshot: &Snapshot| {
+            PageStore::new(&shared.engine, &shared.catalog, env.tx.catalog, txn, snapshot)
+        };
+        let store = match &self.snapshot {
+            Some(snapshot) => store(snapshot).at_snapshot(snapshot.clone()),
+            None => store(&txn.latest_snapshot()?),
+        };
+        read(store.view())
     }
 
     fn read(&mut self, env: &Env<'_>, length: i32) -> PgResult<Vec<u8>> {
