@@ -26,6 +26,9 @@ fn a_replication_origin_advances_on_commit_and_survives_a_crash() {
     }
     let server = Server::start(&server.kill());
     assert_eq!(server.psql("SELECT n, remote_lsn FROM t, pg_replication_origin_status"), "1|0/1");
+    server.psql("BEGIN; SELECT pg_replication_origin_advance('tool', '0/9'); ROLLBACK");
+    let server = Server::start(&server.kill());
+    assert_eq!(server.psql("SELECT pg_replication_origin_progress('tool', true)"), "0/9");
     server.psql("SELECT pg_replication_origin_drop('tool'); SELECT pg_replication_origin_create('next')");
     assert_eq!(server.psql("SELECT pg_replication_origin_progress('next', true) IS NULL"), "t");
 }

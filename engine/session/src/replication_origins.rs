@@ -138,7 +138,7 @@ impl Session {
         Ddl::new(scope.store(), &scope.search_path)
             .insert(&PgReplicationOrigin { roident, roname: name.into() })?;
         // Reset the progress, because a dropped origin may have had the same ID.
-        self.tx().txn().advance_replication_origin(roident, 0).map(|()| Datum::Oid(roident))
+        self.txns().set_origin_progress(roident, 0).map(|()| Datum::Oid(roident))
     }
 
     fn drop_origin(&self, name: &Datum) -> PgResult<Datum> {
@@ -149,11 +149,9 @@ impl Session {
         Ok(Datum::Void)
     }
 
+    /// Implements `pg_replication_origin_advance`, which a rollback does not undo.
     fn advance_origin(&self, name: &Datum, remote_lsn: u64) -> PgResult<Datum> {
-        self.tx()
-            .txn()
-            .advance_replication_origin(self.lock_unused_origin(name)?, remote_lsn)
-            .map(|()| Datum::Void)
+        self.txns().set_origin_progress(self.lock_unused_origin(name)?, remote_lsn).map(|()| Datum::Void)
     }
 
     /// Returns the progress of the named replication origin, or of the session's replication origin if `name` is

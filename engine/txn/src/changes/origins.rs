@@ -48,14 +48,25 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn mark_origin_possibly_diverged(&self, subscription: u32) -> PgResult<()> {
-        let lsn = self.origin_progress(subscription)?;
+        self.store_progress_durably(subscription, self.origin_progress(subscription)?, true)
+    }
+
+    /// Sets an origin's progress, whatever becomes of the current transaction. No transaction may be advancing it.
+    ///
+    /// # Errors
+    /// Returns any error from the volume.
+    pub fn set_origin_progress(&self, origin: u32, lsn: u64) -> PgResult<()> {
+        self.store_progress_durably(origin, lsn, false)
+    }
+
+    fn store_progress_durably(&self, subscription: u32, lsn: u64, is_branched: bool) -> PgResult<()> {
         let written = self.store_origin(subscription, |block| OriginProgress {
             subscription,
             block,
             xid: Xid::INVALID,
             before_lsn: lsn,
             after_lsn: lsn,
-            is_branched: true,
+            is_branched,
         })?;
         self.space().pool().wait_durable(written)
     }
