@@ -125,8 +125,13 @@ impl Session {
         let bound = BoundParams::from_numbered(&prepared.param_types, &params);
         let mut audit =
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(&prepared.text)), bound)?;
-        let tag =
-            self.tx().run_plan(&StatementScope::current(self.tx())?, &planned, &params, &columns, client)?;
+        let (tx, scope) = (self.tx(), StatementScope::current(self.tx())?);
+        let is_simple_query = self.portal_formats.is_none() && self.state.modes.call_depth.get() == 0;
+        let tag = match planned.plan.rule_generated_plans.is_some() && columns.is_empty() && is_simple_query {
+            true => tx.run_rule_actions(&scope, &planned.plan, &params, client)?,
+            false => tx.run_plan(&scope, &planned, &params, &columns, client)?,
+        };
+        drop(scope);
         audit.finish_with_tag(&tag);
         Ok(tag)
     }
