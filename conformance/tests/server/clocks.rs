@@ -43,6 +43,34 @@ fn cron_jobs_continue_after_clock_jumps_and_a_daily_job_is_not_repeated() {
 }
 
 #[test]
+fn cron_runs_queue_behind_a_slow_run_but_are_not_made_up_after_a_stop() {
+    let (server, clock) = start(&[]);
+    let runs = "FROM cron.job_run_details WHERE status = 'succeeded'";
+    // Each run waits for the gate, so several minutes pass during the first.
+    server.psql(
+        "CREATE EXTENSION pg_cron; CREATE TABLE gate ();
+         SELECT cron.schedule('* * * * *', 'DO $$ BEGIN WHILE NOT EXISTS (TABLE gate) LOOP PERFORM pg_sleep(0.05); END LOOP; END $$')",
+    );
+    wait_for(&server, "count(*) = 1 FROM cron.job_progress");
+    clock.shift(240);
+    wait_for(&server, "count(*) = 1 FROM cron.job_run_details");
+    server.psql("INSERT INTO gate DEFAULT VALUES");
+    wait_for(&server, &format!("count(*) >= 4 {runs}"));
+
+    // The job becomes due half a minute before the next start.
+    server.psql("SELECT cron.unschedule(1); SELECT cron.schedule('50 seconds', 'SELECT')");
+    wait_for(&server, "count(*) = 1 FROM cron.job_progress WHERE jobid = 2");
+    let (dir, port) = (server.kill(), unused_port());
+    clock.shift(320);
+    let mut command = Server::command(&dir, port, &["-cshared_preload_libraries=pg_cron"]);
+    clock.apply_to(&mut command);
+    let server = Server::start_from_command(command, &dir, port);
+    wait_for(&server, "done_until >= pg_postmaster_start_time() FROM cron.job_progress WHERE jobid = 2");
+    let early = "SELECT count(*) FROM cron.job_run_details WHERE jobid = 2 AND start_time < pg_postmaster_start_time() + '50 s'";
+    assert_eq!(server.psql(early), "0");
+}
+
+#[test]
 fn a_login_trigger_can_reject_a_cron_job() {
     let (server, _clock) = start(&["--postgres-version=18"]);
     server.psql(

@@ -79,11 +79,21 @@ impl CronSchedule {
     /// Returns how far the clock may jump backward without causing this job to run twice. After a jump of up to this
     /// size, the job waits until the clock is back at the time of the job's last run.
     pub fn max_backward_clock_jump_us(&self) -> i64 {
-        match &self.0 {
+        match self.0 {
+            _ if self.has_fixed_time_of_day() => Self::MAX_CLOCK_JUMP_US,
             ScheduleKind::Seconds(_) => 0,
-            ScheduleKind::Fields(fields) if fields.is_hour_wildcard || fields.is_minute_wildcard => MINUTE_US,
-            ScheduleKind::Fields(_) => Self::MAX_CLOCK_JUMP_US,
+            ScheduleKind::Fields(_) => MINUTE_US,
         }
+    }
+
+    /// Whether the schedule is an interval in seconds.
+    pub fn is_interval(&self) -> bool {
+        matches!(self.0, ScheduleKind::Seconds(_))
+    }
+
+    /// Whether the schedule names its hours and minutes.
+    pub fn has_fixed_time_of_day(&self) -> bool {
+        matches!(&self.0, ScheduleKind::Fields(fields) if !fields.is_hour_wildcard && !fields.is_minute_wildcard)
     }
 
     /// Returns the first scheduled time after `after_us`, if there is one.

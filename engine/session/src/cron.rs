@@ -26,6 +26,10 @@ const STACK_BYTES: usize = 16 << 20;
 const TICK_INTERVAL_US: i64 = 200_000;
 /// How long the scheduler waits after it could not read or write the `pg_cron` tables.
 const RETRY_DELAY_US: i64 = 5_000_000;
+/// How late a run can still start, if it was missed in a failover, a pause or a jump of the clock.
+const MAX_MISSED_RUN_AGE_US: i64 = 60_000_000;
+/// If the clock advances by less than this between two ticks, every run that was due meanwhile still takes place.
+const MIN_CLOCK_JUMP_US: i64 = 300_000_000;
 
 /// State shared by the scheduler, its jobs and sessions.
 #[derive(Default)]
@@ -42,8 +46,10 @@ struct SchedulerState {
     /// The wall-clock time at the last tick.
     last_tick_us: i64,
     is_reading_jobs: bool,
-    /// Whether this writer has read the job tables since it started, and since the clock last jumped forward.
+    /// Whether this writer has read the job tables since it started, and since the clock was last corrected forward.
     has_read_jobs: bool,
+    /// Whether the clock has jumped forward, by less than a correction, since the job tables were read.
+    has_clock_jumped: bool,
     /// Transactions that have changed `cron.job` and are not known to have ended.
     modifying_xids: BTreeSet<Xid>,
     /// The running jobs, with the process IDs of their sessions.
@@ -62,6 +68,8 @@ impl SchedulerState {
         if !(0..CronSchedule::MAX_CLOCK_JUMP_US).contains(&passed_us) {
             (self.next_read_us, self.retry_not_before_us, self.has_read_jobs) =
                 (Some(0), 0, self.has_read_jobs && passed_us < 0);
+        } else if passed_us >= MIN_CLOCK_JUMP_US {
+            (self.next_read_us, self.has_clock_jumped) = (Some(0), true);
         }
     }
 
@@ -138,16 +146,23 @@ impl Instance {
     fn launch_due_jobs(self: &Arc<Self>, running: &BTreeMap<i64, Option<i32>>) -> PgResult<Option<i64>> {
         let settings = self.settings();
         let launches = settings.bool(Parameter::CronLaunchActiveJobs);
-        let has_read = self.cron.state.lock().has_read_jobs;
+        let state = self.cron.state.lock();
+        let (has_read, has_clock_jumped) = (state.has_read_jobs, state.has_clock_jumped);
+        drop(state);
         let jobs = tables::with_cron_transaction(self, |tx| {
             tables::resolve_orphaned_runs(tx, |job| running.contains_key(&job))?;
             if !has_read {
-                tables::skip_missed_runs(tx)?;
+                tables::skip_missed_runs(tx, self.start_of_schedules_us(), |_| true)?;
+            } else if has_clock_jumped {
+                let until_us = now_us() - MAX_MISSED_RUN_AGE_US;
+                tables::skip_missed_runs(tx, until_us, |schedule| !schedule.has_fixed_time_of_day())?;
             }
             tables::reset_future_job_progress(tx)?;
             tables::read_jobs(tx, launches)
         })?;
-        self.cron.state.lock().has_read_jobs = true;
+        let mut state = self.cron.state.lock();
+        (state.has_read_jobs, state.has_clock_jumped) = (true, false);
+        drop(state);
         let jobs = jobs.unwrap_or_default();
         for pid in
             running.iter().filter(|(id, _)| jobs.iter().all(|job| job.id != **id)).filter_map(|(_, pid)| *pid)
@@ -176,6 +191,16 @@ impl Instance {
             self.launch_job(job, due_us)?;
         }
         Ok(None)
+    }
+
+    /// Returns the time up to which a new writer skips the missed runs. As in pg_cron, a run that was due before the
+    /// server started is skipped. That includes the runs that a restore or a backtrack has undone. A promoted reader was
+    /// running during the failover, and a cluster that can pause counts as running, so these make up for recent runs.
+    fn start_of_schedules_us(&self) -> i64 {
+        let now_us = now_us();
+        let can_pause = self.settings().int(Parameter::PauseAfter) > 0;
+        let started_us = if can_pause { i64::MIN } else { self.started_us() };
+        started_us.clamp(now_us - MAX_MISSED_RUN_AGE_US, now_us)
     }
 
     fn launch_job(self: &Arc<Self>, job: Job, due_us: i64) -> PgResult<()> {

@@ -133,15 +133,24 @@ pub(super) fn read_jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job
     query(tx, SELECT_JOBS_SQL, &[])?.iter().map(job).collect()
 }
 
-/// Skips the job runs that were missed more than a minute ago. A new writer therefore makes up only for runs missed
-/// during a failover or a resume from pause. An interrupted run stays due.
-///
-/// After a restore or a backtrack, runs that the rewind undid also look missed. They must not be repeated, because
-/// their effects may be exactly what the user meant to undo.
-pub(super) fn skip_missed_runs(tx: Transaction<'_>) -> PgResult<()> {
-    const SKIP_MISSED_RUNS_SQL: &str = "UPDATE cron.job_progress SET done_until = now() - interval '1 minute'
-        WHERE attempts = 0 AND done_until < now() - interval '1 minute'";
-    query(tx, SKIP_MISSED_RUNS_SQL, &[]).map(drop)
+/// Skips the runs that were due up to `until_us`, for the schedules that `is_affected` selects. An interrupted run stays
+/// due.
+pub(super) fn skip_missed_runs(
+    tx: Transaction<'_>,
+    until_us: i64,
+    is_affected: impl Fn(&CronSchedule) -> bool,
+) -> PgResult<()> {
+    const SELECT_BEHIND_SQL: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE done_until < $1";
+    const SKIP_MISSED_RUNS_SQL: &str = "UPDATE cron.job_progress
+        SET done_until = CASE WHEN attempts = 0 THEN greatest(done_until, $2) ELSE done_until END,
+            started = CASE WHEN runid IS NULL THEN started ELSE greatest(started, $2) END
+        WHERE jobid = $1";
+    for row in query(tx, SELECT_BEHIND_SQL, &[Datum::TimestampTz(until_us)])? {
+        if CronSchedule::parse(row[1].as_str()?).is_ok_and(|schedule| is_affected(&schedule)) {
+            query(tx, SKIP_MISSED_RUNS_SQL, &[row[0].clone(), Datum::TimestampTz(until_us)])?;
+        }
+    }
+    Ok(())
 }
 
 /// Corrects the times up to which jobs count as done, if a clock that was ahead recorded them in the future. A job
@@ -165,6 +174,9 @@ pub(super) fn reset_future_job_progress(tx: Transaction<'_>) -> PgResult<()> {
 
 /// Marks the run that is due at `due_us` as started, unless it is already done or the job has been removed. Returns the
 /// run ID.
+///
+/// A run counts only for its own time, so the times that pass while it runs each get a run afterwards. An interval
+/// counts from the start of the run instead. So does a repeated attempt, which may follow a long stop.
 pub(super) fn begin_run(
     tx: Transaction<'_>,
     job: &Job,
@@ -173,17 +185,16 @@ pub(super) fn begin_run(
     xid: Option<Xid>,
 ) -> PgResult<Option<i64>> {
     const MARK_STARTED_SQL: &str = "UPDATE cron.job_progress
-        SET runid = nextval('cron.runid_seq'), started = greatest(now(), $2), xid = $3::int8, attempts = attempts + 1
+        SET runid = nextval('cron.runid_seq'), xid = $3::int8, attempts = attempts + 1,
+            started = CASE WHEN $4 OR attempts > 0 THEN greatest(now(), $2) ELSE $2 END
         WHERE jobid = $1 AND runid IS NULL AND done_until < $2 AND (SELECT active FROM cron.job WHERE jobid = $1)
         RETURNING runid";
     const UPDATE_RUN_DETAILS_SQL: &str =
         "INSERT INTO cron.job_run_details VALUES ($1, $2, $3::int4, $4, $5, $6, 'running', NULL, now())";
     let xid = xid.map_or(Datum::Null, |xid| Datum::Int8(xid.get().cast_signed()));
-    let Some(row) =
-        query(tx, MARK_STARTED_SQL, &[Datum::Int8(job.id), Datum::TimestampTz(due_us), xid])?.pop()
-    else {
-        return Ok(None);
-    };
+    let is_interval = CronSchedule::parse(&job.schedule)?.is_interval();
+    let values = [Datum::Int8(job.id), Datum::TimestampTz(due_us), xid, Datum::Bool(is_interval)];
+    let Some(row) = query(tx, MARK_STARTED_SQL, &values)?.pop() else { return Ok(None) };
     if tx.settings.bool(Parameter::CronLogRun) {
         let numbers =
             [Datum::Int8(job.id), row[0].clone(), pid.map_or(Datum::Null, |pid| Datum::Int8(pid.into()))];
