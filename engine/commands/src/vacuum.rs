@@ -7,6 +7,7 @@ mod automatic;
 pub(crate) mod cluster;
 mod elements;
 mod extended;
+mod foreign;
 mod full;
 pub mod import;
 mod indexes;
@@ -263,7 +264,9 @@ fn lock_target(
     if !may_maintain(&scope, &relation.class, verb)? {
         return Ok(None);
     }
-    if !matches!(relation.kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable) {
+    if !matches!(relation.kind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable)
+        && (relation.kind, verb) != (RelKind::ForeignTable, "analyze")
+    {
         let message =
             format!("skipping \"{}\" --- cannot {verb} non-tables or special system tables", relation.name);
         tx.warn(code::WRONG_OBJECT_TYPE, message);

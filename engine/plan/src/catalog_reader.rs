@@ -270,13 +270,16 @@ impl PlanCatalog for CatalogReader<'_> {
 
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize> {
         let relation = self.relation(relid)?;
-        /// The assumed size of a foreign table.
+        /// The assumed size of a foreign table that has not been analyzed.
         const ASSUMED_FOREIGN_TABLE_PAGES: u32 = 10;
         let pages = match relation.kind {
             RelKind::ForeignTable => self
                 .view
                 .foreign_data_wrapper_with_handler(self.view.foreign_table(relation.oid)?.ftserver)
-                .map(|_| ASSUMED_FOREIGN_TABLE_PAGES)?,
+                .map(|_| match relation.class.reltuples < 0.0 {
+                    true => ASSUMED_FOREIGN_TABLE_PAGES,
+                    false => relation.class.relpages.unsigned_abs(),
+                })?,
             _ if relation.has_storage() => self.host.relation_pages(&relation)?,
             _ => 0,
         };

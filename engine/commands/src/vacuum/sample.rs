@@ -1,6 +1,7 @@
 //! ANALYZE: takes a random sample of a table's rows, and writes the resulting statistics to `pg_statistic` and
 //! `pg_class`.
 
+use super::foreign::sample_foreign_table;
 use super::tree::{analyze_inheritance_tree, schema_name};
 use super::{VacuumCommandOptions, VacuumTarget, lock_target, report_info};
 use redoubt_catalog::ddl::Ddl;
@@ -72,11 +73,13 @@ pub(super) fn analyze_table(
         return tx.txn().advance_command();
     }
     let most = super::extended::highest_statistics_target(&scope, &relation, &columns)?;
-    let rows = redoubt_buffer::run_blocking(|| {
-        tx.sample_rows(&scope, &relation, most * SAMPLE_ROWS_PER_TARGET_UNIT)
-    })?;
+    let wanted = most * SAMPLE_ROWS_PER_TARGET_UNIT;
+    let rows = match relation.kind {
+        RelKind::ForeignTable => sample_foreign_table(tx, &relation, wanted)?,
+        _ => redoubt_buffer::run_blocking(|| tx.sample_rows(&scope, &relation, wanted))?,
+    };
     if options.verbose {
-        let place = format!("{}.{}", scope.open(relation.oid)?.schema, relation.name);
+        let place = format!("{}.{}", schema_name(&scope, &relation)?, relation.name);
         report_info(tx, format!("analyzing \"{place}\""));
         let total = format!("{:.0} estimated total rows in {} pages", rows.table_rows, rows.table_pages);
         report_info(tx, format!("\"{}\": {} rows in sample, {total}", relation.name, rows.rows.len()));
@@ -88,7 +91,8 @@ pub(super) fn analyze_table(
     }
     backend.progress.set(ProgressParam::ANALYZE_PHASE, PHASE_COMPUTING_EXTENDED_STATS);
     super::extended::analyze_statistics_objects(&scope, &relation, &columns, &rows, false)?;
-    let visible = scope.open(relation.oid)?.heap.all_visible_blocks()?;
+    let visible =
+        if relation.has_storage() { scope.open(relation.oid)?.heap.all_visible_blocks()? } else { 0 };
     let store = scope.store();
     store.set_relation_size(relation.oid, rows.table_pages as i32, rows.table_rows as f32, visible as i32)?;
     for index in scope.catalog().relation_indexes(&relation)? {

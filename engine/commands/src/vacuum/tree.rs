@@ -1,10 +1,11 @@
 //! ANALYZE of an inheritance tree, which computes statistics over the rows of a table and all its descendants
 //! (PostgreSQL's `acquire_inherited_sample_rows`).
 
+use super::foreign::{sample_foreign_table, thin_sample};
 use super::sample::store_statistics;
 use super::{VacuumCommandOptions, report_info};
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::PgResult;
 use redoubt_exec::SessionInterface;
 use redoubt_functions::Datum;
@@ -33,7 +34,8 @@ pub(super) fn analyze_inheritance_tree(
     for oid in &tree {
         let table = scope.relation(*oid)?;
         let others = table.persistence.is_temporary() && scope.session_temp_schema() != Some(table.namespace);
-        if table.has_storage() && !others {
+        // Autovacuum does not depend on other servers.
+        if table.has_storage() && !others || table.kind == RelKind::ForeignTable && !options.is_autovacuum {
             tables.push(table);
         }
     }
@@ -70,15 +72,33 @@ fn sample_inheritance_tree(
 ) -> PgResult<RowSample> {
     let most =
         super::extended::highest_statistics_target(scope, root, columns)? * SAMPLE_ROWS_PER_TARGET_UNIT;
-    let mut sizes = Vec::with_capacity(tables.len());
-    for table in tables {
-        sizes.push(scope.open(table.oid)?.heap.nblocks());
+    let mut table_pages = 0_u32;
+    for table in tables.iter().filter(|table| table.has_storage()) {
+        table_pages += scope.open(table.oid)?.heap.nblocks();
     }
-    let table_pages: u32 = sizes.iter().sum();
+    let share =
+        |size: u32, of: u32| ((most as f64 * f64::from(size) / f64::from(of)).round() as usize).max(1);
+    // A foreign table's size is known only once it has been read. Its share can only shrink after that.
+    let mut samples = Vec::with_capacity(tables.len());
+    for table in tables.iter().filter(|table| !table.has_storage()) {
+        let mut own = sample_foreign_table(scope.tx, table, most)?;
+        table_pages = table_pages.saturating_add(own.table_pages);
+        let wanted = share(own.table_pages, table_pages);
+        thin_sample(&mut own, wanted);
+        samples.push(own);
+    }
+    let mut foreign_samples = samples.into_iter();
     let mut all = RowSample { rows: Vec::new(), table_rows: 0.0, table_pages };
-    for (table, size) in tables.iter().zip(sizes).filter(|(_, size)| *size > 0) {
-        let share = (most as f64 * f64::from(size) / f64::from(table_pages)).round() as usize;
-        let own = scope.tx.sample_rows(scope, table, share.max(1))?;
+    for table in tables {
+        let own = if table.has_storage() {
+            let size = scope.open(table.oid)?.heap.nblocks().min(table_pages);
+            scope.tx.sample_rows(scope, table, share(size, table_pages))?
+        } else {
+            let Some(mut own) = foreign_samples.next() else { continue };
+            let wanted = share(own.table_pages, table_pages);
+            thin_sample(&mut own, wanted);
+            own
+        };
         let places: Vec<Option<usize>> =
             root.desc.attrs.iter().map(|column| table.desc.position(&column.name)).collect();
         let as_root = |row: Vec<Datum>| {
