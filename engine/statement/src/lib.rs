@@ -35,7 +35,7 @@ mod planner_host;
 mod planner_settings;
 pub mod privileges;
 mod replica_identity;
-mod restricted;
+pub mod restricted;
 pub mod row_types;
 pub mod run;
 pub mod running;

@@ -46,7 +46,14 @@ impl Transaction<'_> {
         if self.state.modes.tables_in_maintenance.borrow().is_empty() {
             return Ok(());
         }
-        let message = format!("cannot {action} within security-restricted operation");
-        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+        Err(restricted_operation_error(action))
     }
+}
+
+/// Builds the error for an action that a security-restricted operation forbids.
+pub fn restricted_operation_error(action: &str) -> PgError {
+    PgError::new(
+        code::INSUFFICIENT_PRIVILEGE,
+        format!("cannot {action} within security-restricted operation"),
+    )
 }

@@ -120,13 +120,15 @@ impl DeferredEvents {
         })
     }
 
-    /// Returns the tables for which [`Self::has_pending_fk_action_events`] holds, possibly more than once.
-    pub fn tables_with_fk_action_events(&self) -> impl Iterator<Item = Oid> {
-        let tables = self
+    /// Returns the tables for which [`Self::has_pending_for`] or [`Self::has_pending_fk_action_events`] holds, possibly
+    /// more than once.
+    pub fn tables_with_pending_events(&self) -> impl Iterator<Item = Oid> {
+        let of_actions = self
             .action_events
             .iter()
             .flat_map(|events| events.last_position_by_table.keys().chain(&events.statement_trigger_tables));
-        tables.copied().filter(|table| self.has_pending_fk_action_events(*table))
+        let deferred = self.state.pending_by_source.values().map(|waiting| waiting.write_info.relid);
+        of_actions.copied().filter(|table| self.has_pending_fk_action_events(*table)).chain(deferred)
     }
 
     /// Forbids deferring events while a security-restricted operation runs, or allows it again. Returns the previous

@@ -64,7 +64,9 @@ impl Cursor<'_> {
                 match self.peek_word() {
                     Some("table") => self.parse_create_table(persistence),
                     Some("sequence") => self.parse_create_sequence(persistence),
-                    Some("materialized") => self.parse_create_materialized_view(persistence),
+                    Some("materialized") if persistence != Persistence::Temporary => {
+                        self.parse_create_materialized_view(persistence)
+                    }
                     Some("view" | "recursive") => self.parse_create_view(false, persistence),
                     _ => self.fail_unexpected(),
                 }

@@ -83,9 +83,9 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Returns the tables for which [`Self::check_no_action_events`] fails.
-    pub fn tables_with_action_events(self) -> Vec<Oid> {
-        self.state.triggers.deferred_events.borrow().tables_with_fk_action_events().collect()
+    /// Returns the tables for which [`Self::check_no_pending_events`] fails.
+    pub fn tables_with_pending_events(self) -> Vec<Oid> {
+        self.state.triggers.deferred_events.borrow().tables_with_pending_events().collect()
     }
 
     /// Returns the constraints and triggers that currently apply to a table's rows, or `None` if the table has been

@@ -13,7 +13,7 @@ use crate::ddl::constraints::inherited_constraints::propagate_check_constraint;
 use crate::ddl::objects::drop::drop_and_report;
 use crate::ddl::partitions::partition_foreign_key::propagate_foreign_key;
 use crate::ddl::partitions::partition_key::check_not_in_partition_key;
-use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree};
+use crate::ddl::tables::inheritance::{lock_children, lock_descendants, lock_inheritance_tree};
 use crate::ddl::tables::pending_rows::PendingColumns;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, PG_CATALOG};
 use redoubt_catalog::rows::PgAttribute;
@@ -286,7 +286,7 @@ pub(crate) fn rename_column_in_tree(
     new_name: &str,
     only: bool,
 ) -> PgResult<()> {
-    let tree = lock_inheritance_tree(tx, table, false)?;
+    let tree = lock_descendants(tx, table, redoubt_txn::LockMode::AccessExclusive)?;
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     if only && tree.len() > 1 {
         return refuse(format!("inherited column \"{}\" must be renamed in child tables too", name.name));

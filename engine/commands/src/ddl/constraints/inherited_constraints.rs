@@ -6,7 +6,7 @@ use crate::ddl::objects::drop::to_catalog_behavior;
 use crate::ddl::objects::lookup::check_child_owner;
 use crate::ddl::tables::alter_settings::validate_constraint;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::inheritance::{lock_children, lock_inheritance_tree, lock_inheritance_tree_in_mode};
+use crate::ddl::tables::inheritance::{lock_children, lock_descendants};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_catalog::{RelKind, Relation};
@@ -16,6 +16,7 @@ use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstrai
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::parse_expression_for_copy;
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
 /// Implements ADD CONSTRAINT. A CHECK constraint is also added to the table's descendants.
@@ -187,7 +188,7 @@ pub(crate) fn validate_constraint_in_tree(
     let inherited =
         relation.inheritable_constraints().find(|row| row.conname == name.name && !row.convalidated);
     let Some(row) = inherited else { return validate_constraint(tx, table, name) };
-    let tree = lock_inheritance_tree_in_mode(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?;
+    let tree = lock_descendants(tx, table, LockMode::ShareUpdateExclusive)?;
     if only && tree.len() > 1 {
         let message = "constraint must be validated on child tables too";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
@@ -208,7 +209,7 @@ pub(crate) fn rename_check_in_tree(
     only: bool,
 ) -> PgResult<()> {
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
-    let tree = lock_inheritance_tree(tx, table, false)?;
+    let tree = lock_descendants(tx, table, LockMode::AccessExclusive)?;
     if only && tree.len() > 1 {
         return refuse(format!("inherited constraint \"{}\" must be renamed in child tables too", name.name));
     }

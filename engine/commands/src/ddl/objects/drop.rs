@@ -77,14 +77,14 @@ pub(crate) fn drop_objects_unless_in_use(
         used.extend(scope.catalog().relation_by_oid(oid)?);
     }
     let mut with_events = Vec::new();
-    for oid in scope.tx.tables_with_action_events() {
+    for oid in scope.tx.tables_with_pending_events() {
         with_events.extend(scope.catalog().relation_by_oid(oid)?);
     }
     let dropped = drop(Ddl::new(scope.store(), &scope.search_path))?;
     for table in
         with_events.iter().filter(|table| dropped.objects.contains(&ObjectAddress::relation(table.oid)))
     {
-        scope.tx.check_no_action_events(table, "DROP TABLE")?;
+        scope.tx.check_no_pending_events(table, "DROP TABLE")?;
     }
     let find = |object: &ObjectAddress| used.iter().find(|used| ObjectAddress::relation(used.oid) == *object);
     match dropped.objects.iter().find_map(find) {

@@ -40,9 +40,15 @@ pub(crate) fn lock_inheritance_tree_in_mode(
     let tree = lock_descendants(tx, table, mode)?;
     let scope = StatementScope::current(tx)?;
     for (oid, _) in &tree[1..] {
-        check_not_in_use(tx, &*scope.relation(*oid)?, "ALTER TABLE")?;
+        check_may_alter_child(&scope, &*scope.relation(*oid)?)?;
     }
     Ok(tree)
+}
+
+/// Checks that ALTER TABLE may recurse to a descendant (PostgreSQL's `CheckAlterTableIsSafe`).
+fn check_may_alter_child(scope: &StatementScope<'_>, child: &Relation) -> PgResult<()> {
+    scope.check_may_act_on_temp(child, "alter")?;
+    check_not_in_use(scope.tx, child, "ALTER TABLE")
 }
 
 /// Locks all descendants of an already locked table. Returns the tree as it is once the locks are held, because tables
@@ -84,7 +90,7 @@ pub(crate) fn lock_children_in_mode(
     let list = || Ok(scope.catalog().direct_children(table)?.iter().map(|row| row.inhrelid).collect());
     for oid in scope.lock_relations_until_list_stable(mode, list)? {
         let child = scope.relation(oid)?;
-        check_not_in_use(tx, &child, "ALTER TABLE")?;
+        check_may_alter_child(&scope, &child)?;
         children.push(child);
     }
     Ok(children)

@@ -20,6 +20,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ChangeCounts, SessionInterface};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
+use redoubt_statement::restricted::restricted_operation_error;
 use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_expression, view_query_to_stored};
@@ -51,14 +52,22 @@ pub(crate) fn create_materialized_view(
         let message = "materialized views must not use temporary tables or views";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
+    if into.persistence == redoubt_sql::tree::Persistence::Unlogged {
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "materialized views cannot be unlogged"));
+    }
     let shown: Vec<_> = query.target_list.iter().filter(|entry| !entry.junk).collect();
     let columns =
         new_columns(&into.columns, shown.iter().map(|entry| (entry.name.clone(), entry.expr.ty())))?;
     let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
     let place = relation_creation_target(&scope, &into.name, into.persistence)?;
+    // Versions that do not fill a new view by a refresh create it within the security-restricted operation too.
+    if place.persistence.is_temporary() && !Behavior::MaintainPrivilege.is_enabled() {
+        return Err(restricted_operation_error("create temporary table"));
+    }
     let mut relation =
         NewRelation::new(RelKind::MatView, place.namespace, &*place.name, tx.session_info.user_oid());
     relation.columns = columns;
+    relation.persistence = place.persistence;
     relation.method =
         crate::ddl::indexes::access_method::resolve_table_method(&scope, into.access_method.as_ref())?;
     relation.options = table_options(None, &into.options)?;
