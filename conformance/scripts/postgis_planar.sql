@@ -178,3 +178,18 @@ SELECT ST_AsEWKT(ST_SimplifyVW('LINESTRING(0 0,5 0.1,10 0,10 10)'::geometry, 1),
 -- A line that others of its collection cross still touches the corner.
 SELECT ST_AsText(ST_CollectionExtract(ST_Intersection('GEOMETRYCOLLECTION(LINESTRING(2 1,2 6,5 0,3 2,1 0,8 3))'::geometry,
     'POLYGON((7 4,5 5,3 4,4 1,6 1,7 4))'::geometry), 1));
+-- The oriented envelope has the least width.
+SELECT ST_AsText(ST_OrientedEnvelope(g), 6) FROM unnest(ARRAY[:square, :empty, 'POINT(1 2)', 'LINESTRING(5 0,0 3)', 'LINESTRING(3 3,0 0,1 1)',
+  'MULTIPOINT(0 0,-1 -1,3 2)', 'MULTIPOINT(0 0,5 1,6 4,2 7,-1 3)', 'POLYGON((0 0,4 0,0 3,0 0))', 'POLYGON((0 0,10 0,10 1,0 1,0 0))',
+  'POLYGON((0 0,10 10,4 5,0 0))', 'POLYGON((0 0,5 5,10 0,5 -5,0 0))', 'MULTIPOINT(0 0,9 1,10 9,1 10,-1 5,5 -1)']) g;
+-- A polygon that collapses on a grid leaves a line in an overlay of two shapes.
+SELECT ST_AsText(ST_Normalize(result)) FROM (VALUES
+  ('POLYGON((0 0,4 0,4 2,9 2,9 2.1,4 2.1,4 4,0 4,0 0))'::geometry, 'POLYGON((6 0,7 0,7 5,6 5,6 0))'::geometry),
+  ('POLYGON((0 0,9 0,9 9,0 9,0 0),(2 2,7 2,7 2.1,2 2))', :far), ('POLYGON((0 0,9 0,9 0.1,0 0))', 'POLYGON((5 0,15 0,15 0.1,5 0))')) v (a, b),
+  unnest(ARRAY[ST_Intersection(a, b, 1), ST_Union(a, b, 1), ST_Difference(a, b, 1), ST_SymDifference(a, b, 1), ST_ReducePrecision(a, 1)]) result;
+-- A box is solid.
+SELECT ST_3DDistance(box, g), ST_3DIntersects(g, box), ST_3DDWithin(box, g, 0.1), box <<->> g, ST_3DLength(ST_3DShortestLine(box, g))
+FROM geometry('BOX3D(0 0 0,10 10 10)'::box3d) box, unnest(ARRAY['POINT(5 5 4)', 'LINESTRING(5 5 4,6 6 7)', 'POINT(5 5 14)']::geometry[]) g;
+-- Only points and linestrings compare M at their nearest points.
+SELECT round(('POINT M(0 0 0.1)'::geometry <<->> g)::numeric, 10) FROM unnest(ARRAY['POINT M(3 0 4)', 'MULTIPOINT M(0 0 4.3)',
+  'LINESTRING M(3 -1 3,3 1 5)', 'MULTILINESTRING M((3 -1 3,3 1 5))', 'POLYGON M((3 -1 3,3 1 5,9 0 1,3 -1 3))']::geometry[]) g;

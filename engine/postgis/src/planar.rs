@@ -26,7 +26,7 @@ mod simplify;
 mod validity;
 mod visvalingam;
 
-pub(crate) use distance_3d::nearest_m_value;
+pub(crate) use distance_3d::{nearest_m_value, pair_distance_3d};
 pub(crate) use functions::define_objects;
 
 use redoubt_error::{PgError, PgResult, code};

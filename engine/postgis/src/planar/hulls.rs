@@ -4,10 +4,12 @@ use super::distance::nearest_on_outline;
 use super::parts::{IndexedShape, PlanarParts, rings};
 use super::segments::{compare_x_then_y, distance, midpoint, orientation};
 use crate::boxes::circle_through_points;
+use crate::calls::interruptible;
 use geo::{Centroid, Coord, Line, LineString, Orientation, Polygon};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use rstar::Envelope;
+use std::f64::consts::{PI, TAU};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 /// A circle, as its center and radius.
@@ -70,6 +72,35 @@ pub fn convex_hull(parts: &PlanarParts) -> PlanarParts {
         }
         _ => PlanarParts::from_polygons(vec![Polygon::new(LineString(corners), Vec::new())]),
     }
+}
+
+/// Returns the corners of the narrowest rectangle around a convex polygon, whose `corners` are in clockwise order. One
+/// of its sides lies on an edge, and the opposite side touches the corner at which the outline has turned half around
+/// (Houle and Toussaint, 1988). `geo` finds the rectangle of least area instead.
+pub fn narrowest_rectangle(corners: &[Coord]) -> Option<[Coord; 4]> {
+    let count = corners.len();
+    let edge = |at: usize| corners[(at + 1) % count] - corners[at % count];
+    let cross = |a: Coord, b: Coord| a.x * b.y - a.y * b.x;
+    let dot = |a: Coord, b: Coord| a.x * b.x + a.y * b.y;
+    let directions = Vec::from_iter(interruptible(0..count).scan(0.0, |turned: &mut f64, at| {
+        let (own, next) = (edge(at), edge(at + 1));
+        let after = *turned + cross(own, next).atan2(dot(own, next)).abs();
+        Some(std::mem::replace(turned, after))
+    }));
+    let widths = interruptible(0..count).map(|at| {
+        let opposite = directions.partition_point(|other| *other < (directions[at] + PI) % TAU) % count;
+        (at, cross(corners[opposite] - corners[at], edge(at)).abs() / edge(at).x.hypot(edge(at).y))
+    });
+    let (base, _) = widths.min_by(|a, b| a.1.total_cmp(&b.1))?;
+    let (origin, along) = (corners[base], edge(base));
+    let across = Coord { x: along.y, y: -along.x };
+    let extent = |axis: Coord| {
+        let positions = interruptible(corners).map(|at| dot(*at - origin, axis));
+        positions.fold([0.0_f64; 2], |[low, high], at| [low.min(at), high.max(at)])
+    };
+    let ([first, last], [_, width]) = (extent(along), extent(across));
+    let corner = |(by, up): (f64, f64)| origin + (along * by + across * up) / dot(along, along);
+    Some([(first, 0.0), (first, width), (last, width), (last, 0.0)].map(corner))
 }
 
 /// Computes the minimum bounding circle with an iterative version of Welzl's algorithm. It takes linear time if the

@@ -42,10 +42,10 @@ pub fn overlay(a: &PlanarParts, b: &PlanarParts, operation: OverlayOperation) ->
         return overlay_with_noder(
             [&simplify_outside_bbox(a, b_window), &simplify_outside_bbox(b, a_window)],
             operation,
-            node_paths,
+            Noding::Exact,
         );
     }
-    overlay_with_noder([a, b], operation, node_paths)
+    overlay_with_noder([a, b], operation, Noding::Exact)
 }
 
 /// Computes an overlay whose result coordinates are multiples of `size`.
@@ -61,7 +61,7 @@ pub fn overlay_on_grid(
         PlanarParts { points: scaled.points.into_iter().map(round_to_grid).collect(), ..scaled }
     });
     super::check_coordinate_range(a.coords().chain(b.coords()))?;
-    Ok(overlay_with_noder([&a, &b], operation, node_paths_on_grid)?.map(|at| at * by / times))
+    Ok(overlay_with_noder([&a, &b], operation, Noding::OnGrid)?.map(|at| at * by / times))
 }
 
 /// Rounds the vertices of points and lines to a grid. Lines that collapse to a point are dropped.
@@ -181,13 +181,18 @@ fn simplify_path_outside_bbox(
     LineString(kept)
 }
 
-type NodingFn = fn(&[LineString]) -> PgResult<Vec<LineString>>;
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Noding {
+    Exact,
+    OnGrid,
+}
 
 fn overlay_with_noder(
     inputs: [&PlanarParts; 2],
     operation: OverlayOperation,
-    noder: NodingFn,
+    noding: Noding,
 ) -> PgResult<PlanarParts> {
+    let noder = if noding == Noding::OnGrid { node_paths_on_grid } else { node_paths };
     let paths = noder(&Vec::from_iter(inputs.iter().flat_map(|parts| parts.paths()).cloned()))?;
     let nodes = NodeSet::from_paths(&paths);
     let mut remaining = paths.iter().cloned();
@@ -198,15 +203,18 @@ fn overlay_with_noder(
     let area =
         PlanarParts::from_polygons(sort_in_input_order(polygons, &paths, &nodes, RingStart::SecondVertex));
     let is_intersection = operation == OverlayOperation::Intersection;
-    if !is_intersection && inputs.iter().all(|parts| parts.points.is_empty() && parts.lines.is_empty()) {
+    // Where polygons only touch, the intersection consists of parts of their rings. Where a polygon collapses on the
+    // grid, any overlay of two shapes keeps its ring as a line.
+    let may_keep_rings =
+        is_intersection || noding == Noding::OnGrid && inputs.iter().all(|parts| !parts.is_empty());
+    if !may_keep_rings && inputs.iter().all(|parts| parts.points.is_empty() && parts.lines.is_empty()) {
         return Ok(area);
     }
     let (sides, mut area) = (noded.map(NodedShape::new), NodedShape::new(area));
     let mut lines = Vec::new();
     for side in &sides {
-        // Where polygons only touch, the intersection consists of parts of their rings.
         let parts = &side.indexed_shape.parts;
-        let paths = parts.lines.iter().chain(parts.rings().filter(|_| is_intersection));
+        let paths = parts.lines.iter().chain(parts.rings().filter(|_| may_keep_rings));
         for edge in paths.flat_map(|path| nodes.split_into_edges(path)) {
             interrupts::check()?;
             let first = Line::new(edge[0], edge[1]);

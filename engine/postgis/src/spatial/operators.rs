@@ -2,9 +2,10 @@
 
 use super::SHAPE_FUNCTION_COST;
 use super::extent::Extent;
+use crate::boxes::Bounds;
 use crate::calls::catch_unwind_as_error;
-use crate::model::Geometry;
-use crate::planar::nearest_m_value;
+use crate::model::{Geometry, Kind, Shape};
+use crate::planar::{nearest_m_value, pair_distance_3d};
 use crate::scalar;
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::call_built_in;
@@ -140,25 +141,35 @@ const fn box_operator<const N: usize, const STRATEGY: i16>(
     BoxOperator { axis_count: N, strategy: STRATEGY, name, commutator, function, implementation }
 }
 
-/// Implements the n-dimensional distance, over the ordinates that both geometries have. M is compared at the points
-/// that are closest in the other ordinates.
+/// Implements the n-dimensional distance, over the ordinates that both geometries have. Points and linestrings compare
+/// M where they are closest in the other ordinates, and other shapes compare their ranges of M.
 fn distance_nd(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (a, b): (Geometry, Geometry) = (arg(args, 0)?, arg(args, 1)?);
-    let has_z = a.dims.has_z && b.dims.has_z;
-    let (distance, line) = match has_z {
-        true => ("postgis:st_3ddistance(geometry,geometry)", "postgis:st_3dshortestline(geometry,geometry)"),
-        false => (PLANAR_DISTANCE_SYMBOL, "postgis:st_shortestline(geometry,geometry)"),
-    };
-    let in_space = call_built_in(ctx, distance, args)?;
-    if in_space.is_null() || !(a.dims.has_m && b.dims.has_m) {
-        return Ok(in_space);
+    let (has_z, has_m) = (a.dims.has_z && b.dims.has_z, a.dims.has_m && b.dims.has_m);
+    if !has_z && !has_m {
+        return call_built_in(ctx, PLANAR_DISTANCE_SYMBOL, args);
     }
-    let line = Geometry::from_datum(&call_built_in(ctx, line, args)?)?;
-    let measures = [a.shape, b.shape].into_iter().zip(line.shape.coords()).map(|(mut shape, end)| {
-        if !has_z {
-            shape.edit_coords(|at| at.z = 0.0);
-        }
-        nearest_m_value(&shape, end)
-    });
-    Ok(Datum::Float8(f64::from_datum(&in_space)?.hypot(measures.reduce(|a, b| a - b).unwrap_or(0.0))))
+    let shortest = match has_z {
+        true => "postgis:st_3dshortestline(geometry,geometry)",
+        false => "postgis:st_shortestline(geometry,geometry)",
+    };
+    let line = Option::<Geometry>::from_datum(&call_built_in(ctx, shortest, args)?)?;
+    let Some(Shape::LineString(ends)) = line.map(|line| line.shape) else { return Ok(Datum::Null) };
+    let [from, to] = ends[..] else { return Ok(Datum::Null) };
+    let in_m = if !has_m {
+        0.0
+    } else if [&a, &b].iter().all(|g| matches!(g.kind(), Kind::Point | Kind::LineString)) {
+        let [of_a, of_b] = [(a.shape, from), (b.shape, to)].map(|(mut shape, end)| {
+            if !has_z {
+                shape.edit_coords(|at| at.z = 0.0);
+            }
+            nearest_m_value(&shape, end)
+        });
+        of_a - of_b
+    } else {
+        let ranges =
+            a.shape.bounds().map(Bounds::rounded_to_f32).zip(b.shape.bounds().map(Bounds::rounded_to_f32));
+        ranges.map_or(0.0, |(a, b)| (a.min.m - b.max.m).max(b.min.m - a.max.m).max(0.0))
+    };
+    Ok(Datum::Float8(pair_distance_3d([from, to]).hypot(in_m)))
 }

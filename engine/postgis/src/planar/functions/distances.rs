@@ -3,7 +3,7 @@
 use super::predicates::declare_with_unindexed_variant;
 use super::{TWO_GEOMETRY_ARGUMENTS, require};
 use crate::calls::notice;
-use crate::model::{Coord, Dims, Geometry, Shape};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{distance_2d, linearize_if_curved, point_shape, result_2d};
 use crate::planar::distance::{self as plane, PointPair, pair_distance, sample_points};
 use crate::planar::parts::PlanarParts;
@@ -13,6 +13,7 @@ use crate::planar::{
     arcs, check_vertex_count, distance_3d as space, is_coordinate_in_range, reserve_vertex_memory,
 };
 use crate::scalar;
+use crate::types::boxes::box_to_shape;
 
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::ExtensionDefinition;
@@ -138,7 +139,19 @@ fn distance(a: GeometryArg, b: GeometryArg) -> PgResult<Option<f64>> {
 
 /// Implements `ST_3DDistance`.
 fn distance_3d(env: &dyn Env, a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
-    Ok(find_pair_3d(env, a, b, space::nearest_pair)?.map(space::pair_distance_3d))
+    let to_surface = find_pair_3d(env, a, b, space::nearest_pair)?.map(space::pair_distance_3d);
+    Ok(to_surface.map(|distance| if is_in_solid(a, b) || is_in_solid(b, a) { 0.0 } else { distance }))
+}
+
+/// Whether a vertex of `g` is inside `solid`. Only the surface that a cast makes from a `box3d` counts as solid.
+fn is_in_solid(g: &Geometry, solid: &Geometry) -> bool {
+    let may_be_box = solid.kind() == Kind::PolyhedralSurface && g.dims.has_z && solid.dims.has_z;
+    let Some(bounds) = may_be_box.then(|| solid.shape.bounds()).flatten() else { return false };
+    let is_inside = |at: Coord| {
+        let (min, max) = (bounds.min, bounds.max);
+        (min.x..=max.x).contains(&at.x) && (min.y..=max.y).contains(&at.y) && (min.z..=max.z).contains(&at.z)
+    };
+    solid.shape == box_to_shape(bounds) && g.shape.coords().any(is_inside)
 }
 
 fn nearest_points(a: GeometryArg, b: GeometryArg) -> PgResult<Option<PointPair>> {

@@ -7,23 +7,22 @@ use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::concave::concave_hull_by_erosion;
 use crate::planar::convert::{point_shape, result_2d, result_with_input_z};
 use crate::planar::distance::nearest_on_outline;
-use crate::planar::hulls::{bounding_circle, convex_hull, distinct_vertices, farthest_interior_point};
+use crate::planar::hulls::{
+    bounding_circle, convex_hull, distinct_vertices, farthest_interior_point, hull_corners,
+    narrowest_rectangle,
+};
 use crate::planar::overlay::union_polygons;
 use crate::planar::parts::{IndexedShape, PlanarParts};
-use crate::planar::segments::distance;
-use crate::planar::{check_limit, check_vertex_count, reserve_vertex_memory};
+use crate::planar::segments::{compare_x_then_y, distance};
+use crate::planar::{check_vertex_count, reserve_vertex_memory};
 use crate::scalar;
-use geo::{MinimumRotatedRect, Polygon};
+use geo::{LineString, Polygon};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::build_record;
 use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{Attribute, CallContext, Datum, TupleDesc, types};
 use std::f64::consts::TAU;
-
-/// The maximum number of convex hull vertices from which an oriented envelope is computed. `geo` takes quadratic time
-/// for that computation, and cannot be cancelled.
-const MAX_HULL_CORNERS: usize = 20_000;
 
 pub fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
@@ -90,10 +89,18 @@ fn concave_hull(parts: PlanarParts, ratio: f64, allow_holes: bool) -> PgResult<P
 }
 
 fn oriented_envelope(g: &Geometry) -> PgResult<Geometry> {
-    let mut hull = convex_hull(&PlanarParts::from_shape(&g.shape)?);
-    check_limit(hull.coords().count(), MAX_HULL_CORNERS, "corners of a convex hull")?;
-    hull.polygons = hull.polygons.iter().filter_map(MinimumRotatedRect::minimum_rotated_rect).collect();
-    Ok(result_2d(g.srid, hull.to_shape_or_empty(Kind::Polygon)))
+    let mut corners = hull_corners(&PlanarParts::from_shape(&g.shape)?);
+    let envelope = match corners.len() {
+        0 | 1 => PlanarParts::from_points(corners),
+        2 => {
+            corners.sort_by(compare_x_then_y);
+            PlanarParts::from_lines(vec![LineString(corners)])
+        }
+        _ => PlanarParts::from_polygons(Vec::from_iter(
+            narrowest_rectangle(&corners).map(|ring| Polygon::new(LineString(ring.into()), Vec::new())),
+        )),
+    };
+    Ok(result_2d(g.srid, envelope.to_shape_or_empty(Kind::Polygon)))
 }
 
 /// Approximates the minimum bounding circle by a polygon. The polygon's sides are tangent to the circle, so that it
