@@ -13,7 +13,7 @@ use redoubt_page::{Lsn, PgId};
 use redoubt_session::Instance;
 use redoubt_session::cluster::{ReplayHold, now_us};
 use redoubt_session::settings::Parameter;
-use redoubt_txn::{ALL_DATABASES, LockTag, ReplayLockGuard, TxnOutcomes};
+use redoubt_txn::{ALL_DATABASES, ReplayLockGuard, ReplicaCommitEffects, TxnOutcomes};
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -100,7 +100,7 @@ impl StreamReplayer {
                     self.engine.txns().set_retained_snapshots(retained);
                     self.apply(&records, Lsn::new(vdl))?;
                     let locks = self.acquire_locks(
-                        &outcomes.effects.locks,
+                        &outcomes.effects,
                         Lsn::new(vdl),
                         &mut behind,
                         instance,
@@ -159,15 +159,15 @@ impl StreamReplayer {
     /// `max_standby_streaming_delay`, or at once if the writer has gone.
     fn acquire_locks(
         &self,
-        tags: &[LockTag],
+        effects: &ReplicaCommitEffects,
         vdl: Lsn,
         behind: &mut Option<Instant>,
         instance: &Instance,
         input: &mut IncomingStream<'_>,
     ) -> Option<ReplayLockGuard> {
-        tags.first()?;
+        effects.locks.first().or(effects.swapped.first())?;
         let behind = *behind.get_or_insert_with(Instant::now);
-        let locks = self.engine.txns().lock_for_replay(tags, vdl, BLOCKED_REPORT_INTERVAL, |holders| {
+        let locks = self.engine.txns().lock_for_replay(effects, vdl, BLOCKED_REPORT_INTERVAL, |holders| {
             self.state
                 .update_status(|status| status.local_member.replay_blocker_pid = holders.first().copied());
             let delay_ms = instance.settings().int(Parameter::MaxStandbyStreamingDelay);
@@ -177,7 +177,7 @@ impl StreamReplayer {
                 instance.terminate_conflicting_sessions(holders);
             }
         });
-        instance.terminate_sessions_in_databases(tags);
+        instance.terminate_sessions_in_databases(&effects.locks);
         Some(locks)
     }
 

@@ -51,6 +51,11 @@ pub(crate) fn disk_bytes_for_page_writes(dir: &DataDirectory, packed_bytes: u64)
     local_node_disk_bytes(dir, packed_bytes, packed_bytes)
 }
 
+/// Fails unless the running cluster in a directory has room for new pages that compress to `packed_bytes`.
+pub(crate) fn check_space_for_page_writes(path: &Path, packed_bytes: u64) -> Result<()> {
+    check_free_space(&[(path, disk_bytes_for_page_writes(&DataDirectory::read(path)?, packed_bytes)?)])
+}
+
 /// Fails unless there is enough free disk space for a new volume whose pages compress to `packed_bytes`.
 pub(crate) fn check_space_for_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<()> {
     check_free_space(&[(dir.path(), new_volume_bytes(dir, packed_bytes)?)])

@@ -6,6 +6,7 @@
 use crate::datadir::access_rules;
 use crate::datadir::credentials::Credentials;
 use crate::datadir::directory::{self, DirectoryState, ProcessMode};
+use crate::datadir::disk_space;
 use crate::datadir::joining::Machine;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
@@ -176,6 +177,11 @@ impl BoundServer {
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
         instance.set_configuration_reader(move || {
             settings::describe_configuration_files(&directory, &ident_file)
+        });
+        let directory = start.directory.clone();
+        instance.set_disk_space_check(move |packed_bytes| {
+            disk_space::check_space_for_page_writes(&directory, packed_bytes)
+                .map_err(|error| error.to_string())
         });
         access_rules::lines_with_changed_meaning(&start.directory)
             .iter()

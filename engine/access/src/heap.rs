@@ -3,7 +3,9 @@
 //! See `README.md` for the page format, version chains, and the locking rules.
 
 pub(crate) mod block_rows;
+mod changes;
 mod check;
+mod copies;
 mod dead_rows;
 mod delete;
 mod fetch;
@@ -30,7 +32,9 @@ mod vacuum;
 mod versions;
 mod visibility_map;
 
+pub use changes::{ChangeTracker, VersionChange};
 pub use check::{HeapCheckOptions, HeapCorruption};
+pub use copies::CopiedVersions;
 pub use fetch::FetchBuf;
 pub use insert::InsertOptions;
 pub use insert_buffer::InsertBuffer;
@@ -94,6 +98,7 @@ pub struct Heap {
     /// The OID of the TOAST table under which changes to the overflow fork are counted, or 0 to count them under the
     /// table's own.
     toast_table: AtomicU32,
+    changed_blocks: changes::ChangedBlocks,
 }
 
 impl Heap {
@@ -128,6 +133,7 @@ impl Heap {
             chunk_read_ahead: Mutex::default(),
             pruned_version_count: 0.into(),
             toast_table: 0.into(),
+            changed_blocks: Default::default(),
         })
     }
 

@@ -56,10 +56,10 @@ pub use gist::{
 pub use heap::block_rows::BlockRows;
 pub use heap::partial::{DetoastedRow, MaybeToastedRow, MaybeToastedTuple, StoredValue};
 pub use heap::{
-    Direction, FetchBuf, Heap, HeapCheckOptions, HeapCorruption, HeapRewrite, HeapScan, HeapUpdateResult,
-    InsertBuffer, InsertOptions, Liveness, Locker, MAX_TUPLE_BYTES, Pushdown, PushdownCondition,
-    RowLockQueueEntry, RowLockResult, RowVersionScan, RowWithVersions, TableId, TmResult, ToastOptions,
-    UpdateOptions, VacuumOptions, VacuumStats, VisibilityMapPin,
+    ChangeTracker, CopiedVersions, Direction, FetchBuf, Heap, HeapCheckOptions, HeapCorruption, HeapRewrite,
+    HeapScan, HeapUpdateResult, InsertBuffer, InsertOptions, Liveness, Locker, MAX_TUPLE_BYTES, Pushdown,
+    PushdownCondition, RowLockQueueEntry, RowLockResult, RowVersionScan, RowWithVersions, TableId, TmResult,
+    ToastOptions, UpdateOptions, VacuumOptions, VacuumStats, VersionChange, VisibilityMapPin,
 };
 pub use nearest::{GraphBuilder, NearestSearch, VectorIndex};
 pub use page_stats::{ItemTotals, RelationPageStats, visit_blocks};

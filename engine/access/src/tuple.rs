@@ -276,6 +276,11 @@ pub(crate) fn copy_header(from: TupleRef<'_>, tuple: &mut [u8]) {
     tuple[..INFOMASK_OFFSET + 2].copy_from_slice(&from.bytes()[..INFOMASK_OFFSET + 2]);
 }
 
+/// Makes a copy of a row version look as it did before it was deleted or updated.
+pub(crate) fn clear_xmax(tuple: &mut [u8]) {
+    tuple[XMAX_OFFSET.into()..COMMAND_OFFSET].fill(0);
+}
+
 /// Removes a row version from its update chain, so that it can be copied to other storage with its MVCC header. The
 /// copy is the root of a new chain. If the version was updated, the copy looks deleted until it is linked to its
 /// successor.

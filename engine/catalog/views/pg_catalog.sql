@@ -434,11 +434,20 @@ FROM pg_stat_get_progress_info('VACUUM') s LEFT JOIN pg_database d ON d.oid = s.
 
 CREATE VIEW pg_stat_progress_cluster AS
 SELECT s.pid, s.datid, d.datname, s.relid,
-       CASE s.param1 WHEN 1 THEN 'CLUSTER' WHEN 2 THEN 'VACUUM FULL' END,
+       CASE WHEN s.param1 = 1 OR s.param3 <> 0 THEN 'CLUSTER' WHEN s.param1 > 1 THEN 'VACUUM FULL' END,
        CASE s.param2 WHEN 0 THEN 'initializing' WHEN 1 THEN 'seq scanning heap' WHEN 2 THEN 'index scanning heap'
             WHEN 3 THEN 'sorting tuples' WHEN 4 THEN 'writing new heap' WHEN 5 THEN 'swapping relation files'
-            WHEN 6 THEN 'rebuilding index' WHEN 7 THEN 'performing final cleanup' END,
+            WHEN 6 THEN 'rebuilding index' WHEN 7 THEN 'performing final cleanup' WHEN 8 THEN 'catch-up' END,
        CAST(s.param3 AS oid), s.param4, s.param5, s.param6, s.param7, s.param8
+FROM pg_stat_get_progress_info('CLUSTER') s LEFT JOIN pg_database d ON d.oid = s.datid;
+
+CREATE VIEW pg_stat_progress_repack AS
+SELECT s.pid, s.datid, d.datname, s.relid,
+       CASE s.param1 WHEN 1 THEN 'CLUSTER' WHEN 2 THEN 'VACUUM FULL' WHEN 3 THEN 'REPACK' WHEN 4 THEN 'ALTER TABLE' END,
+       CASE s.param2 WHEN 0 THEN 'initializing' WHEN 1 THEN 'seq scanning heap' WHEN 2 THEN 'index scanning heap'
+            WHEN 3 THEN 'sorting tuples' WHEN 4 THEN 'writing new heap' WHEN 5 THEN 'swapping relation files'
+            WHEN 6 THEN 'rebuilding index' WHEN 7 THEN 'performing final cleanup' WHEN 8 THEN 'catch-up' END,
+       CAST(s.param3 AS oid), s.param4, s.param5, s.param9, s.param10, s.param6, s.param7, s.param8
 FROM pg_stat_get_progress_info('CLUSTER') s LEFT JOIN pg_database d ON d.oid = s.datid;
 
 CREATE VIEW pg_stat_progress_create_index AS

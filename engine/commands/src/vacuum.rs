@@ -10,6 +10,7 @@ mod extended;
 mod full;
 pub mod import;
 mod indexes;
+mod repack;
 mod sample;
 mod toast;
 mod tree;
@@ -17,8 +18,12 @@ mod truncate;
 
 pub use automatic::{AutovacuumWork, autovacuum_table};
 pub use cluster::{cluster_all, cluster_table};
+pub use repack::{repack, repack_in_transaction};
 
-pub(crate) use full::PHASE_SCANNING_HEAP;
+pub(crate) use full::{
+    PHASE_CATCH_UP, PHASE_REBUILDING_INDEX, PHASE_SCANNING_HEAP, PHASE_SWAPPING, RewriteCommand,
+    start_rewrite_progress, visit_rows_in_order,
+};
 
 use crate::maintenance::{maintenance_memory_bytes, maintenance_workers};
 use crate::options::option_boolean;

@@ -237,7 +237,7 @@ pub trait SessionInterface {
 }
 
 /// An index opened for inserting entries.
-pub(crate) enum OpenIndex {
+pub enum OpenIndex {
     /// A B-tree, ordered by the bytes of its keys.
     BTree(Arc<BTree>),
     /// A GiST index. Each of its keys can cover several values.
@@ -252,7 +252,10 @@ pub(crate) enum OpenIndex {
 
 impl StorageContext<'_> {
     /// Opens an index for inserting entries.
-    pub(crate) fn open_for_insert(&self, index: &IndexInfo) -> PgResult<OpenIndex> {
+    ///
+    /// # Errors
+    /// Fails if a page cannot be read.
+    pub fn open_for_insert(&self, index: &IndexInfo) -> PgResult<OpenIndex> {
         Ok(match &index.form {
             IndexForm::Gist(columns) => OpenIndex::Gist(self.open_gist(index.file_number)?, columns.clone()),
             IndexForm::Gin(_) => OpenIndex::Gin(self.open_btree(index.file_number)?),

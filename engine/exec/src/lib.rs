@@ -17,6 +17,7 @@ mod cte;
 mod exclusion;
 mod exec;
 mod foreign;
+mod index_insert;
 mod index_key;
 mod instrument;
 mod interpret;
@@ -45,7 +46,7 @@ mod transition_table;
 mod triggers;
 
 pub use bloom::bloom_key_matches;
-pub use context::{ExecContext, OpenTable, SessionInterface, StorageContext};
+pub use context::{ExecContext, OpenIndex, OpenTable, SessionInterface, StorageContext};
 pub use counters::{ChangeCounts, ScanCounts, TransactionScans};
 pub use exclusion::{ConflictSearch, ConflictingRow, find_conflicting_row, rows_conflict, value_type};
 pub use exec::{ClientRowCallback, Execution, RowCallback, RuleSelectOutput};

@@ -276,6 +276,7 @@ impl Session {
             U::Lock { .. }
             | U::Vacuum(_)
             | U::Cluster { .. }
+            | U::Repack(_)
             | U::Reindex { .. }
             | U::Listen { .. }
             | U::Notify { .. } => self.check_not_in_recovery(&utility.command_tag()),
@@ -338,7 +339,7 @@ impl Session {
         let Datum::Lsn(lsn) = lsn else { return Err(lsn.type_mismatch_error("pg_lsn")) };
         let limit = if timeout_ms == 0 { Duration::MAX } else { Duration::from_millis(timeout_ms.into()) };
         if self.wait_for_condition(WaitCondition::Visible(Lsn::new(lsn)), limit)? {
-            return Ok(());
+            return self.info.backend.check_snapshot_not_pinned();
         }
         Err(PgError::new(code::QUERY_CANCELED, format!("timed out while waiting for LSN {text}")))
     }

@@ -3,7 +3,7 @@
 use crate::session::Session;
 use crate::utility::is_non_ddl;
 use redoubt_commands::ddl::event_trigger::{EventTriggerScope, fire_login_triggers};
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult};
 use redoubt_sql::tree::UtilityStatement;
 use redoubt_statement::client::Client;
 use redoubt_statement::run::BoundParams;
@@ -38,6 +38,13 @@ impl Session {
         self.check_utility_read_only(utility)?;
         if let Some(action) = describe_session_state_change(utility) {
             self.tx().check_not_restricted(action)?;
+        }
+        if self.info.backend.is_rewriting_online() && may_need_strong_locks(utility) {
+            // Its locks would be deferred too.
+            return Err(PgError::unsupported(format!(
+                "{} within a concurrent rewrite",
+                utility.command_tag()
+            )));
         }
         redoubt_commands::ddl::create_missing_rds_roles(self.tx(), utility)?;
         let freeing = frees_space(utility).then(redoubt_buffer::SpaceReclaimGuard::begin);
@@ -74,6 +81,12 @@ fn describe_session_state_change(utility: &UtilityStatement) -> Option<&'static 
         UtilityStatement::Unlisten { .. } => "execute UNLISTEN",
         _ => return None,
     })
+}
+
+fn may_need_strong_locks(utility: &UtilityStatement) -> bool {
+    use UtilityStatement::{Cluster, Explain, Lock, Reindex, Repack};
+    !is_non_ddl(utility)
+        || matches!(utility, Cluster { .. } | Explain(_) | Lock { .. } | Reindex { .. } | Repack(_))
 }
 
 /// Whether the statement frees space, and so must work on a full disk.

@@ -1,10 +1,11 @@
 //! Dispatches utility statements, which are executed directly rather than planned.
 
+mod checkpoint;
+
 use crate::session::Session;
 use redoubt_commands::options::{self};
 use redoubt_commands::{copy, ddl, table_locks, vacuum};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::Oid;
 use redoubt_routines::routine;
 use redoubt_sql::tree::{
     AlterTableCommand, DiscardTarget, ObjectType, SetAction, SetStatement, TransactionStatement,
@@ -14,7 +15,6 @@ use redoubt_statement::block::{BlockState, ControlStatement, TransactionAction};
 use redoubt_statement::client::Client;
 use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::run::BoundParams;
-use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::not_top_level_error;
 
@@ -34,7 +34,10 @@ impl Session {
         self.check_utility_read_only(utility)?;
         if matches!(
             utility,
-            UtilityStatement::Vacuum(_) | UtilityStatement::Cluster { .. } | UtilityStatement::CreateIndex(_)
+            UtilityStatement::Vacuum(_)
+                | UtilityStatement::Cluster { .. }
+                | UtilityStatement::Repack(_)
+                | UtilityStatement::CreateIndex(_)
         ) {
             // A row version only counts as dead once its deletion is durably committed.
             self.txns().space().pool().wait_durable(self.info.backend.last_temporary_commit_lsn())?;
@@ -54,6 +57,15 @@ impl Session {
             UtilityStatement::Cluster { verbose, relation: None, .. } => {
                 vacuum::cluster_all(&mut self.transaction_steps(), *verbose)?;
                 return Ok(utility.command_tag());
+            }
+            UtilityStatement::Repack(repack) => {
+                return vacuum::repack(&mut self.transaction_steps(), repack).map(|()| utility.command_tag());
+            }
+            UtilityStatement::AlterTable(alter) if alter.concurrently => {
+                self.instance.recover_sequences()?;
+                return self.run_multi_transaction_utility(utility, |s| {
+                    ddl::alter_table_concurrently(&mut s.transaction_steps(), alter)
+                });
             }
             UtilityStatement::CreateIndex(create) if create.concurrently => {
                 return self.run_multi_transaction_utility(utility, |s| {
@@ -158,6 +170,9 @@ impl Session {
             UtilityStatement::Truncate { relations, restart_identity, behavior } => {
                 ddl::truncate(self.tx(), relations, *restart_identity, *behavior)?;
             }
+            UtilityStatement::AlterTable(alter) if alter.concurrently => {
+                return Err(not_top_level_error("ALTER TABLE CONCURRENTLY"));
+            }
             UtilityStatement::AlterTable(alter) => {
                 if alter.commands.iter().any(may_alter_sequence) {
                     self.instance.recover_sequences()?;
@@ -210,6 +225,7 @@ impl Session {
             UtilityStatement::Cluster { verbose, relation: Some(name), index } => {
                 vacuum::cluster_table(self.tx(), *verbose, name, index.as_ref())?;
             }
+            UtilityStatement::Repack(repack) => vacuum::repack_in_transaction(self.tx(), repack)?,
             UtilityStatement::Cluster { relation: None, .. } => return Err(not_top_level_error("CLUSTER")),
             UtilityStatement::Rename(rename) if rename.object == ObjectType::Database => {
                 ddl::rename_database(self.tx(), self, rename.target.name.last_part(), &rename.new_name)?;
@@ -441,25 +457,6 @@ impl Session {
         modes_set.map(|()| outcome.tag.to_string())
     }
 
-    /// Executes CHECKPOINT. Redoubt has no checkpoints and nothing to flush, so this only checks the privilege.
-    fn checkpoint(&self) -> PgResult<()> {
-        /// The OID of the predefined role `pg_checkpoint`.
-        const ROLE_PG_CHECKPOINT: Oid = 4544;
-        self.tx().ensure_transaction()?;
-        if StatementScope::current(self.tx())?
-            .catalog()
-            .has_privileges_of(self.info.user_oid(), ROLE_PG_CHECKPOINT)?
-        {
-            return Ok(());
-        }
-        let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
-        Err(redoubt_statement::privileges::versioned_permission_error(
-            message,
-            "execute CHECKPOINT command",
-            "privileges of the \"pg_checkpoint\" role may execute this command",
-        ))
-    }
-
     fn run_set_statement(&self, set: &SetStatement) -> PgResult<()> {
         match &set.action {
             SetAction::Value { name, values } => {
@@ -564,7 +561,8 @@ pub(crate) fn is_non_ddl(utility: &UtilityStatement) -> bool {
             | U::Fetch(_) | U::ClosePortal { .. } | U::Lock { .. } | U::Discard(_) | U::Checkpoint
             | U::WaitForLsn { .. }
             | U::AlterSystem(_) | U::Load { .. } | U::Listen { .. } | U::Unlisten { .. } | U::Notify { .. }
-            | U::SetConstraints { .. } | U::Vacuum(_) | U::Cluster { .. } | U::Reindex { .. } | U::NotImplemented { .. }
+            | U::SetConstraints { .. } | U::Vacuum(_) | U::Cluster { .. } | U::Repack(_) | U::Reindex { .. }
+            | U::NotImplemented { .. }
     )
 }
 

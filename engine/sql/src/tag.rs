@@ -112,6 +112,7 @@ impl UtilityStatement {
                 }
             }
             U::Cluster { .. } => "CLUSTER",
+            U::Repack(_) => "REPACK",
             U::Reindex { .. } => "REINDEX",
             U::Lock { .. } => "LOCK TABLE",
             U::Discard(target) => match target {

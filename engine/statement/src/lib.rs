@@ -27,6 +27,7 @@ mod name_settings;
 pub mod nested_usage;
 pub mod object_names;
 pub mod older_formats;
+mod omitted_versions;
 pub mod open;
 pub mod pipeline;
 pub mod plan_cache;

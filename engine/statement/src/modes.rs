@@ -1,8 +1,10 @@
 //! Modes that a call enters for everything that it calls. Each must reach through the executor and users' functions, so
 //! it cannot be an argument.
 
-use redoubt_functions::Oid;
+use redoubt_analyze::query::Expr;
+use redoubt_functions::{Oid, TupleDesc};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 
 /// The modes of a session. None outlives the call that entered it.
 #[derive(Default)]
@@ -26,6 +28,8 @@ pub struct Modes {
     pub(crate) tables_in_maintenance: RefCell<Vec<(Oid, u32)>>,
     /// The checks of existing rows that a running ALTER TABLE has put off until its end.
     pub deferred_row_checks: RefCell<Option<DeferredRowChecks>>,
+    /// The work on rows that a running online rewrite has put off until it has changed the catalogs.
+    pub online_work: RefCell<Option<OnlineWork>>,
     /// Counts the suppressed notices.
     pub(crate) suppressed_notices: EventCounter,
     /// Counts the times that a function has read more of the session than its format settings. A query tree whose
@@ -39,6 +43,36 @@ pub struct DeferredRowChecks {
     pub call_depth: u32,
     /// Each check with its table.
     pub checks: Vec<(Oid, RowCheck)>,
+}
+
+/// What an online rewrite has to do after it has changed the catalogs.
+#[derive(Default)]
+pub struct OnlineWork {
+    /// The work on each table's rows.
+    pub tables: BTreeMap<Oid, OnlineTableWork>,
+    /// The identity sequences whose type changes, each with its new type.
+    pub sequences: Vec<(Oid, Oid)>,
+}
+
+/// What an online rewrite has to do with one table's rows.
+#[derive(Default)]
+pub struct OnlineTableWork {
+    /// Whether the rows go to new storage. Otherwise they are only checked.
+    pub needs_copy: bool,
+    /// The index in whose order they are copied.
+    pub order: Option<Oid>,
+    /// The conversions of each row, in order.
+    pub conversions: Vec<RowConversion>,
+    /// The new constraints.
+    pub checks: Vec<RowCheck>,
+}
+
+/// What one rewrite of ALTER TABLE does to each row.
+pub struct RowConversion {
+    /// The columns before the conversion.
+    pub desc: TupleDesc,
+    /// Each stage has expressions for columns, by attribute number. They read the row as the earlier stages left it.
+    pub stages: Vec<Vec<(i16, Expr)>>,
 }
 
 /// A constraint that a table's existing rows must satisfy.

@@ -107,6 +107,9 @@ impl Transaction<'_> {
             if let Some(relation) = scope.catalog().relation_by_oid(relid)? {
                 self.check_not_other_session_temp(scope, &relation)?;
                 check_populated(&relation)?;
+                if perms != Perms::INSERT.0 {
+                    scope.check_no_omitted_versions(&relation)?;
+                }
             }
         }
         for table in &plan.tables_read_by_functions {

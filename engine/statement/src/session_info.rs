@@ -130,9 +130,14 @@ pub struct SharedState {
     pub metrics: StatementMetrics,
     /// The cluster's other instances, among which queries can be divided.
     pub peer_connections: std::sync::OnceLock<Arc<dyn redoubt_exec::columnar::ColumnarPeers>>,
+    /// Checks the storage nodes' disks before a large job. It is not set in a program that has no data directory.
+    pub disk_space_check: std::sync::OnceLock<DiskSpaceCheckFn>,
     /// The assignment of temporary schema numbers to sessions.
     pub(crate) temp_schema_numbers: TempSchemaNumberAllocator,
 }
+
+/// A callback that fails unless there is room for new pages that compress to the given number of bytes.
+pub type DiskSpaceCheckFn = Box<dyn Fn(u64) -> Result<(), String> + Send + Sync>;
 
 impl SharedState {
     /// Creates the shared state for an open engine.
@@ -143,6 +148,7 @@ impl SharedState {
             table_counters: TableCounters::default(),
             metrics: StatementMetrics::new(),
             peer_connections: Default::default(),
+            disk_space_check: Default::default(),
             temp_schema_numbers: TempSchemaNumberAllocator::default(),
         })
     }

@@ -19,7 +19,10 @@ use crate::dependencies::CommitDependencies;
 use crate::horizon::{ALL_DATABASES, HeldSnapshot};
 use crate::interrupts::Interrupts;
 use crate::journal::ReplicaCommitEffects;
-use crate::locks::{HeldLocks, LastLockWait, LockTag, LockWaitLogState, LongLockWaitCallback};
+use crate::locks::{
+    HeldLocks, LastLockWait, LockTag, LockWaitLogState, LongLockWaitCallback, OnlineRewriteState,
+};
+use crate::replay::PinnedSnapshot;
 use crate::row_counts::RowCounts;
 use crate::rowlocks::BackendTidGroups;
 use crate::xid::Xid;
@@ -87,6 +90,8 @@ pub struct Backend {
     pub(crate) row_counts: Mutex<FxHashMap<TableId, RowCounts>>,
     /// The progress of the current long-running command.
     pub progress: crate::progress::Progress,
+    pub(crate) online_rewrite: OnlineRewriteState,
+    pub(crate) pinned_snapshot: PinnedSnapshot,
 }
 
 impl Backend {
@@ -119,6 +124,8 @@ impl Backend {
             wait_log: Mutex::default(),
             row_counts: Mutex::default(),
             progress: Default::default(),
+            online_rewrite: OnlineRewriteState::default(),
+            pinned_snapshot: PinnedSnapshot::default(),
         }
     }
 
@@ -271,6 +278,8 @@ impl Backend {
             pending_changes: _,
             row_counts: _,
             progress: _,
+            online_rewrite: _,
+            pinned_snapshot: _,
         } = self;
         Lsn::new(acknowledged_lsn.load(Ordering::Relaxed).max(permanent_change_lsn.load(Ordering::Relaxed)))
     }

@@ -88,6 +88,16 @@ impl TxnManager {
     /// Computes the horizon that determines which row versions of a database no snapshot needs. It stays valid forever,
     /// although a later horizon may allow removing more.
     pub fn database_horizon(&self, database: u32) -> Horizon {
+        self.horizon_ignoring(database, None)
+    }
+
+    /// Like [`TxnManager::database_horizon`], but without the snapshots of one backend. This tells that backend which
+    /// row versions it need not copy for others. It must not be used to remove any.
+    pub fn horizon_of_others(&self, database: u32, backend: BackendId) -> Horizon {
+        self.horizon_ignoring(database, Some(backend))
+    }
+
+    fn horizon_ignoring(&self, database: u32, ignored: Option<BackendId>) -> Horizon {
         let inner = &self.inner;
         let mut oldest = self.next_snapshot_bound();
         let settled_watermark = oldest.xmin;
@@ -98,8 +108,8 @@ impl TxnManager {
             oldest.lower_to(&on_replicas);
         }
         let directory = inner.commit_table.directory();
-        self.for_each_local_snapshot(|held| {
-            if held.may_read(database) {
+        self.for_each_local_snapshot(|owner, held| {
+            if held.may_read(database) && Some(owner) != ignored {
                 oldest.lower_to(held);
             }
         });
@@ -150,7 +160,7 @@ impl TxnManager {
             open.floor.lower_to(&on_replicas.floor);
             open.older.extend(&on_replicas.older);
         }
-        self.for_each_local_snapshot(|held| {
+        self.for_each_local_snapshot(|_, held| {
             if held.lsn < open.floor.lsn {
                 open.older.push(*held);
             } else {
@@ -195,7 +205,7 @@ impl TxnManager {
         HeldSnapshot::new(self.inner.space.pool().vdl(), settled_watermark, ALL_DATABASES)
     }
 
-    fn for_each_local_snapshot(&self, mut visit: impl FnMut(&HeldSnapshot)) {
+    fn for_each_local_snapshot(&self, mut visit: impl FnMut(BackendId, &HeldSnapshot)) {
         // Prevent exports from being withdrawn meanwhile, since a snapshot could have been imported by a backend that
         // was already scanned.
         let _exported = self.inner.exported_snapshots.read();
@@ -204,7 +214,7 @@ impl TxnManager {
             if kept.is_empty() {
                 backend.active_bitmap_handle.clear(HeldResourceKind::Snapshots);
             }
-            kept.iter().for_each(&mut visit);
+            kept.iter().for_each(|held| visit(backend.id(), held));
         });
     }
 }

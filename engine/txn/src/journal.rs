@@ -19,6 +19,9 @@ use crate::xid::Xid;
 pub struct ReplicaCommitEffects {
     /// The objects that the transaction had locked in ACCESS EXCLUSIVE mode.
     pub locks: Vec<LockTag>,
+    /// The relations that an online rewrite had locked. They are not in `locks`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub swapped: Vec<LockTag>,
     /// Whether the transaction changed a system catalog.
     pub changes_catalog: bool,
 }
@@ -93,6 +96,7 @@ impl TxnManager {
             outcomes.commits.extend(commit.xids.iter().map(|xid| (*xid, commit.lsn.get())));
             outcomes.commit_time_us = Some(commit.time_us);
             outcomes.effects.locks.extend(commit.effects.locks);
+            outcomes.effects.swapped.extend(commit.effects.swapped);
             outcomes.effects.changes_catalog |= commit.effects.changes_catalog;
         }
         outcomes

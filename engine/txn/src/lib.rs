@@ -65,8 +65,8 @@ pub use horizon::{ALL_DATABASES, HeldSnapshot, Horizon, OpenSnapshots};
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{ReplicaCommitEffects, TxnOutcomes};
 pub use locks::{
-    LockInfo, LockManager, LockMode, LockOutcome, LockScope, LockTag, LockWait, LongLockWaitCallback,
-    LongWaitReport, RowAction, RowWait, TupleLock,
+    DeferredLocks, LockInfo, LockManager, LockMode, LockOutcome, LockScope, LockTag, LockWait,
+    LongLockWaitCallback, LongWaitReport, RowAction, RowWait, SwapLocks, TupleLock,
 };
 pub use manager::TxnManager;
 pub use prepared::{PreparedInfo, RowVersion};

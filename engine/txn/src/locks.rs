@@ -10,16 +10,19 @@ mod deadlock;
 mod held;
 mod long_waits;
 mod manager;
+mod online;
 mod row_queue;
 mod shard;
 mod waiting;
 
 pub use long_waits::{LongLockWaitCallback, LongWaitReport, RowAction, RowWait};
 pub use manager::{LockInfo, LockManager};
+pub use online::{DeferredLocks, SwapLocks};
 pub use row_queue::TupleLock;
 
 pub(crate) use held::HeldLocks;
 pub(crate) use long_waits::LockWaitLogState;
+pub(crate) use online::OnlineRewriteState;
 pub(crate) use waiting::LastLockWait;
 
 use std::fmt;

@@ -283,7 +283,8 @@ impl TxnManager {
         if shared.xmin < shared.xmax {
             inner.try_advance_settled_watermark(shared.durable_lsn, shared.xmax);
         }
-        Snapshot::new(shared, command)
+        // Replay pins a snapshot before it advances VDL, so this must be checked after VDL was read.
+        backend.pinned_snapshot.substitute_for(Snapshot::new(shared, command))
     }
 
     /// Returns the current state of a transaction.
@@ -406,11 +407,15 @@ impl TxnManagerState {
         };
         let mut effects = std::mem::take(&mut *backend.commit_effects.lock());
         if journal.is_some() {
-            effects.locks.extend(backend.held_locks.lock().access_exclusive_tags());
+            effects.swapped.sort_unstable();
+            let held = backend.held_locks.lock();
+            effects.locks.extend(
+                held.access_exclusive_tags().filter(|tag| effects.swapped.binary_search(tag).is_err()),
+            );
         }
         let append = |change_log_item: Option<&PendingLogItem<'_>>| {
             let extras = ExtraCommitData {
-                has_exclusive_locks: !effects.locks.is_empty(),
+                has_exclusive_locks: !effects.locks.is_empty() || !effects.swapped.is_empty(),
                 change_log_item,
                 timestamp: timestamp.as_ref(),
             };
@@ -473,6 +478,7 @@ impl TxnManagerState {
         self.change_log.discard_pending(backend, xids);
         self.row_locks.release_locks_from_xid_onward(backend, Xid::INVALID, self);
         self.locks.release_transaction(backend, lsn);
+        backend.pinned_snapshot.release();
         self.locks.wake_transaction_waiters(xids);
         self.locks.wake_virtual_transaction_waiters(backend);
     }

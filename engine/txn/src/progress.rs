@@ -48,6 +48,8 @@ impl ProgressParam {
     pub const CLUSTER_HEAP_BLKS_TOTAL: ProgressParam = ProgressParam(Command::Cluster, 6);
     pub const CLUSTER_HEAP_BLKS_SCANNED: ProgressParam = ProgressParam(Command::Cluster, 7);
     pub const CLUSTER_INDEX_REBUILD_COUNT: ProgressParam = ProgressParam(Command::Cluster, 8);
+    pub const REPACK_HEAP_TUPLES_UPDATED: ProgressParam = ProgressParam(Command::Cluster, 9);
+    pub const REPACK_HEAP_TUPLES_DELETED: ProgressParam = ProgressParam(Command::Cluster, 10);
     pub const INDEX_COMMAND: ProgressParam = ProgressParam(Command::CreateIndex, 1);
     pub const INDEX_RELID: ProgressParam = ProgressParam(Command::CreateIndex, 7);
     pub const INDEX_PHASE: ProgressParam = ProgressParam(Command::CreateIndex, 10);

@@ -2,18 +2,20 @@
 //! writer's transactions from the replication stream.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use redoubt_buffer::{Lsn, ReservedIdKind};
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::{Backend, BackendId};
-use crate::journal::TxnOutcomes;
+use crate::journal::{ReplicaCommitEffects, TxnOutcomes};
 use crate::locks::{LockMode, LockScope, LockTag, LockWait};
 use crate::manager::TxnManager;
+use crate::snapshot::Snapshot;
 use crate::table::XidState;
-use crate::xid::Xid;
+use crate::xid::{CommandId, Xid};
 
 /// The backend ID under which a read replica records all transactions that are running on the writer.
 pub(crate) const WRITER_BACKEND: BackendId = BackendId::new(u32::MAX - 1);
@@ -77,10 +79,10 @@ impl TxnManager {
 
     /// Acquires, on a read replica, the ACCESS EXCLUSIVE locks that were held by the transactions that the writer
     /// committed up to `vdl`. While a lock is unavailable, calls `on_wait` every `interval` with the process IDs of its
-    /// holders.
+    /// holders. The users of a relation that was rewritten online are not waited for, but get a pinned snapshot.
     pub fn lock_for_replay(
         &self,
-        tags: &[LockTag],
+        effects: &ReplicaCommitEffects,
         vdl: Lsn,
         interval: Duration,
         mut on_wait: impl FnMut(&[i32]),
@@ -88,7 +90,7 @@ impl TxnManager {
         let (backend, locks) = (self.connect(0), self.locks());
         backend.set_lock_timeout(interval);
         let life = LockScope::Transaction { depth: 1 };
-        for &tag in tags {
+        for &tag in &effects.locks {
             while locks.acquire(&backend, tag, LockMode::AccessExclusive, life, LockWait::Block).is_err() {
                 let holders = self
                     .backends()
@@ -97,7 +99,62 @@ impl TxnManager {
                 on_wait(&holders.map(|holder| holder.pid()).collect::<Vec<_>>());
             }
         }
+        for &tag in &effects.swapped {
+            locks.seize(&backend, tag, |user| {
+                user.pinned_snapshot.pin(self.snapshot_without_waiting(user, CommandId::FIRST))
+            });
+        }
         ReplayLockGuard { txns: self.clone(), backend, vdl }
+    }
+}
+
+/// The snapshot of a transaction on a read replica that used a table when its online rewrite was replayed. It stands
+/// for all the transaction's later snapshots, of rows and of catalogs. So the transaction sees what it would have seen
+/// if replay had waited for it, and its plans and the table's storage stay in step.
+#[derive(Default)]
+pub(crate) struct PinnedSnapshot {
+    is_set: AtomicBool,
+    snapshot: Mutex<Option<Snapshot>>,
+}
+
+impl PinnedSnapshot {
+    fn pin(&self, snapshot: Snapshot) {
+        self.snapshot.lock().get_or_insert(snapshot);
+        self.is_set.store(true, Ordering::SeqCst);
+    }
+
+    #[inline]
+    pub(crate) fn substitute_for(&self, fresh: Snapshot) -> Snapshot {
+        if !self.is_set.load(Ordering::SeqCst) {
+            return fresh;
+        }
+        let pinned = self.snapshot.lock();
+        let pinned = pinned.as_ref().filter(|pinned| pinned.database() == fresh.database());
+        pinned.map(|pinned| pinned.with_command(fresh.command())).unwrap_or(fresh)
+    }
+
+    /// Called when the transaction has released its locks, after which nothing can be pinned for it.
+    #[inline]
+    pub(crate) fn release(&self) {
+        if self.is_set.load(Ordering::SeqCst) {
+            self.is_set.store(false, Ordering::SeqCst);
+            self.snapshot.lock().take();
+        }
+    }
+}
+
+impl Backend {
+    /// Checks that the transaction can see new commits, as it must to wait for one, or to write after a failover.
+    ///
+    /// # Errors
+    /// `40001` if it used a table on a read replica when that table's online rewrite was replayed.
+    pub fn check_snapshot_not_pinned(&self) -> PgResult<()> {
+        if !self.pinned_snapshot.is_set.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        let message =
+            "could not serialize access due to a concurrent rewrite of a table that this transaction uses";
+        Err(PgError::new(code::T_R_SERIALIZATION_FAILURE, message))
     }
 }
 

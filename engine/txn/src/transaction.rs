@@ -399,8 +399,12 @@ impl Txn {
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
     pub fn lock(&self, tag: LockTag, mode: LockMode, wait: LockWait) -> PgResult<LockOutcome> {
         let life = LockScope::Transaction { depth: self.nesting_depth() };
-        let outcome = self.txns.inner.locks.acquire(&self.backend, tag, mode, life, wait)?;
-        if outcome == LockOutcome::Acquired && matches!(tag, LockTag::Relation { .. }) {
+        let (locks, is_relation) = (&self.txns.inner.locks, matches!(tag, LockTag::Relation { .. }));
+        let outcome = match is_relation && (self.backend.is_rewriting_online() || locks.has_closed_gate()) {
+            true => locks.acquire_during_online_rewrite(&self.backend, (tag, mode), life, wait)?,
+            false => locks.acquire(&self.backend, tag, mode, life, wait)?,
+        };
+        if outcome == LockOutcome::Acquired && is_relation {
             self.relation_lock_count.store(self.relation_lock_count().wrapping_add(1), Ordering::Relaxed);
             let changed = self.txns.last_catalog_commit_lsn().min(self.backend.dependency_lsn());
             self.txns.inner.space.pool().wait_durable(changed)?;

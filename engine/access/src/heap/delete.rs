@@ -77,7 +77,7 @@ impl Heap {
         successor: Tid,
         xid: Xid,
     ) -> Result<Vec<StoredToastPointer>, AttemptFailure> {
-        self.pool().throttle()?;
+        self.throttle(txn)?;
         let target = self.pin_for_change(tid.block)?;
         let mut mtr = self.pool().begin_mtr(2, 128)?;
         let page = target.latch(&mut mtr)?;
@@ -94,7 +94,7 @@ impl Heap {
         let slot = PatchTarget::Slot(tid.slot - 1);
         mtr.change(page, &Op::PatchBytes { target: slot, offset: XMAX_OFFSET, bytes: &end });
         mark_prunable(&mut mtr, page, xid);
-        target.clear_all_visible(&mut mtr, page);
+        target.record_change(self, &mut mtr, page);
         mtr.commit();
         Ok(references)
     }

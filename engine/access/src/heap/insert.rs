@@ -73,8 +73,8 @@ impl InsertionPage<'_> {
         Tid::new(self.block, slot)
     }
 
-    fn commit(mut self) {
-        self.target.clear_all_visible(&mut self.mtr, self.page);
+    fn commit(mut self, heap: &Heap) {
+        self.target.record_change(heap, &mut self.mtr, self.page);
         self.mtr.commit();
     }
 }
@@ -112,7 +112,7 @@ impl Heap {
         check_size(stored)?;
         let mut roomy = self.latch_page_for_insert(txn, stored.len(), options, 1, false)?;
         let tid = roomy.add_row(stored);
-        roomy.commit();
+        roomy.commit(self);
         Ok(tid)
     }
 
@@ -203,7 +203,7 @@ impl Heap {
                 }
                 roomy.mtr.commit();
             } else {
-                roomy.commit();
+                roomy.commit(self);
             }
             if rows != MultiInsertKind::Copied {
                 self.record_serializable_write(txn, PredicateCheckTarget::NewRow)?;
@@ -224,7 +224,7 @@ impl Heap {
         rows: usize,
         needs_visibility_map: bool,
     ) -> PgResult<InsertionPage<'_>> {
-        self.pool().throttle()?;
+        self.throttle(txn)?;
         let reserve = options.fillfactor_reserve_bytes(len);
         let mut tried = None;
         loop {

@@ -95,6 +95,11 @@ impl<'a> InsertBuffer<'a> {
         Ok(())
     }
 
+    /// Returns the TIDs of the rows that the last call has inserted, if any.
+    pub(super) fn take_tids(&mut self) -> std::vec::Drain<'_, Tid> {
+        self.tids.drain(..)
+    }
+
     /// Inserts the pending rows.
     ///
     /// # Errors

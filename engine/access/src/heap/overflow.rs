@@ -249,7 +249,7 @@ impl Heap {
         let target = PatchTarget::Slot(at.slot - 1);
         mtr.change(page, &Op::PatchBytes { target, offset: XMAX_OFFSET, bytes: &end });
         mark_prunable(&mut mtr, page, xid);
-        chunk_block.clear_all_visible(&mut mtr, page);
+        chunk_block.record_change(self, &mut mtr, page);
         mtr.commit();
         Ok(next)
     }

@@ -110,8 +110,8 @@ impl Heap {
         mut options: UpdateOptions,
         wait: LockWait,
     ) -> PgResult<HeapUpdateResult> {
-        self.pool().throttle()?;
         let RowLockQueueEntry { txn, tid, .. } = *queue;
+        self.throttle(txn)?;
         let xid = self.xid_for_write(txn)?;
         let held = self.txns.row_locks().strongest_mode_held_by(txn, self.row_key(tid));
         // FOR KEY SHARE has to wait for a lock FOR UPDATE, and must then see what was changed under it.
@@ -214,7 +214,7 @@ impl UpdateState<'_> {
                     *fillfactor = (100 - MAX_HOT_UPDATE_RESERVE_PERCENT).min(*fillfactor);
                 }
                 if mtr.is_changed() {
-                    target.clear_all_visible(&mut mtr, page);
+                    target.record_change(heap, &mut mtr, page);
                     mtr.commit();
                 }
                 return Ok(None);
@@ -227,7 +227,7 @@ impl UpdateState<'_> {
         mtr.insert_with_delta(page, slot - 1, self.tid.slot - 1, row);
         let tid = Tid::new(self.tid.block, slot);
         self.mark_old_version_updated(&mut mtr, page, tid, is_hot);
-        target.clear_all_visible(&mut mtr, page);
+        target.record_change(heap, &mut mtr, page);
         mtr.commit();
         Ok(Some(HeapUpdateResult { result: TmResult::Ok, tid, is_hot }))
     }
@@ -271,11 +271,11 @@ impl UpdateState<'_> {
         self.mark_old_version_updated(&mut mtr, old_page, tid, false);
         // The visibility map pages are latched in ascending order too.
         if self.tid.block < block {
-            old.clear_all_visible(&mut mtr, old_page);
-            new.clear_all_visible(&mut mtr, new_page);
+            old.record_change(heap, &mut mtr, old_page);
+            new.record_change(heap, &mut mtr, new_page);
         } else {
-            new.clear_all_visible(&mut mtr, new_page);
-            old.clear_all_visible(&mut mtr, old_page);
+            new.record_change(heap, &mut mtr, new_page);
+            old.record_change(heap, &mut mtr, old_page);
         }
         mtr.commit();
         Ok(HeapUpdateResult { result: TmResult::Ok, tid, is_hot: false })

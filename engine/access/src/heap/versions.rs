@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use redoubt_buffer::{AccessHint, BlockNo};
+use redoubt_buffer::{AccessHint, BlockNo, PinnedPage};
 use redoubt_error::PgResult;
 use redoubt_page::{Page, PageId};
 use redoubt_txn::{Horizon, Snapshot, StatusPageMissing, Txn, VisibilityCache, XidState, XidVisibility};
@@ -126,12 +126,14 @@ impl<'a> RowVersionScan<'a> {
                     self.end_block,
                     AccessHint::Once,
                 );
-                self.load_block(self.current_block, AccessHint::Once)?;
+                let pin = self.heap.pin_with_access(self.current_block, AccessHint::Once)?;
+                self.page.copy_from(&pin.read());
+                (self.current_block, self.next_slot) = (self.current_block + 1, 1);
                 continue;
             }
             let root = self.next_slot;
             self.next_slot += 1;
-            if let Some(is_live) = self.read_chain_versions(root)? {
+            if let Some(is_live) = self.read_chain_versions(None, root)? {
                 let root = Tid::new(self.current_block - 1, root);
                 return Ok(Some(RowWithVersions {
                     hot_chain_root: root,
@@ -149,10 +151,9 @@ impl<'a> RowVersionScan<'a> {
     /// # Errors
     /// Same as [`RowVersionScan::next_row`].
     pub fn row_at_hot_chain_root(&mut self, root: Tid) -> PgResult<Option<RowWithVersions<'_>>> {
-        if self.next_slot == u16::MAX || self.current_block != root.block + 1 {
-            self.load_block(root.block, AccessHint::Normal)?;
-        }
-        let live = self.read_chain_versions(root.slot)?;
+        // The next row is likely to be on another page, so copying this one would be wasted.
+        let pin = self.heap.pin_with_access(root.block, AccessHint::Normal)?;
+        let live = self.read_chain_versions(Some(&pin), root.slot)?;
         Ok(live.map(|is_live| RowWithVersions {
             hot_chain_root: root,
             versions: &self.versions,
@@ -161,68 +162,68 @@ impl<'a> RowVersionScan<'a> {
         }))
     }
 
-    fn load_block(&mut self, block: BlockNo, access: AccessHint) -> PgResult<()> {
-        let pin = self.heap.pin_with_access(block, access)?;
-        self.page.copy_from(&pin.read());
-        (self.current_block, self.next_slot) = (block + 1, 1);
-        Ok(())
-    }
-
-    /// Reads the possibly visible versions of a HOT chain, and returns whether the newest is live. Returns `None` if
-    /// there are none, or if no chain starts in this slot.
-    fn read_chain_versions(&mut self, root: u16) -> PgResult<Option<bool>> {
-        let is_root = match item(&self.page, root) {
-            Item::Tuple(tuple) => !tuple.has_flag(mask::HEAP_ONLY),
-            Item::Redirect(_) => true,
-            Item::Dead | Item::Unused => false,
-        };
-        if !is_root {
-            return Ok(None);
-        }
-        let mut found = self.heap.retry_with_status_pages(|| match &self.filter {
-            VersionFilter::All => possibly_visible_versions(&self.page, root, self.txn, &self.horizon),
-            VersionFilter::VisibleTo(snapshot) => versions_up_to_snapshot(&self.page, root, snapshot, None),
-            VersionFilter::CreatedBefore(snapshot) => {
-                versions_up_to_snapshot(&self.page, root, snapshot, Some(&self.horizon))
+    /// Reads the possibly visible versions of a HOT chain, from `pin` or else from the scan's page, and returns whether
+    /// the newest is live. Returns `None` if there are none, or if no chain starts in this slot.
+    fn read_chain_versions(&mut self, pin: Option<&PinnedPage>, root: u16) -> PgResult<Option<bool>> {
+        let RowVersionScan { heap, txn, horizon, page, versions, version_slots: found, filter, .. } = self;
+        let mut copy_versions = |page: &Page| -> Result<(), StatusPageMissing> {
+            found.clear();
+            match (item(page, root), &*filter) {
+                (Item::Tuple(tuple), _) if tuple.has_flag(mask::HEAP_ONLY) => {}
+                (Item::Dead | Item::Unused, _) => {}
+                (_, VersionFilter::All) => possibly_visible_versions(page, root, txn, horizon, found)?,
+                (_, VersionFilter::VisibleTo(snapshot)) => {
+                    versions_up_to_snapshot(page, root, snapshot, None, found)?
+                }
+                (_, VersionFilter::CreatedBefore(snapshot)) => {
+                    versions_up_to_snapshot(page, root, snapshot, Some(horizon), found)?
+                }
             }
+            if !found.is_empty() {
+                versions.resize_with(found.len(), Vec::new);
+            }
+            for (version, bytes) in found.iter().zip(versions.iter_mut()) {
+                let Item::Tuple(tuple) = item(page, version.slot) else { unreachable!("it was one") };
+                tuple.bytes().clone_into(bytes);
+            }
+            Ok(())
+        };
+        heap.retry_with_status_pages(|| match pin {
+            Some(pin) => copy_versions(&pin.read()),
+            None => copy_versions(page),
         })?;
-        self.versions.resize_with(found.len(), Vec::new);
         let mut at = 0;
         while let Some(version) = found.get(at) {
-            let Item::Tuple(tuple) = item(&self.page, version.slot) else { unreachable!("it was one") };
-            tuple.bytes().clone_into(&mut self.versions[at]);
-            match self.heap.detoast_row(&mut self.versions[at]) {
+            let xmax = TupleRef::new(&versions[at]).expect("it was one").xmax();
+            match heap.detoast_row(&mut versions[at]) {
                 Ok(()) => at += 1,
                 // A new writer's horizon starts lower than the last one's, which may have vacuumed the TOAST storage
                 // but not yet the rows. No snapshot sees such a version.
                 Err(error)
                     if error.code() == redoubt_error::code::DATA_CORRUPTED
                         && !version.is_live
-                        && matches!(
-                            self.heap.txns.xid_state_blocking(tuple.xmax())?,
-                            XidState::Committed(_)
-                        ) =>
+                        && matches!(heap.txns.xid_state_blocking(xmax)?, XidState::Committed(_)) =>
                 {
                     found.remove(at);
-                    self.versions.remove(at);
+                    versions.remove(at);
                 }
                 Err(error) => return Err(error),
             }
         }
-        self.version_slots = found;
-        Ok(self.version_slots.last().map(|newest| newest.is_live))
+        Ok(found.last().map(|newest| newest.is_live))
     }
 }
 
-/// Returns the version of a HOT chain that is visible to `snapshot`. With a `horizon`, it is preceded by the earlier
+/// Adds to `found` the version of a HOT chain that is visible to `snapshot`. With a `horizon`, it follows the earlier
 /// versions that some snapshot may still see.
 fn versions_up_to_snapshot(
     page: &Page,
     root: u16,
     snapshot: &Snapshot,
     horizon: Option<&Horizon>,
-) -> Result<Vec<PossiblyVisibleVersion>, StatusPageMissing> {
-    let (mut found, mut cache) = (Vec::new(), VisibilityCache::default());
+    found: &mut Vec<PossiblyVisibleVersion>,
+) -> Result<(), StatusPageMissing> {
+    let mut cache = VisibilityCache::default();
     for (slot, tuple) in HotChain::new(page, root) {
         if snapshot.is_visible(&tuple.mvcc_header(), &mut cache)? {
             found.push(PossiblyVisibleVersion { slot, is_live: true });
@@ -235,23 +236,23 @@ fn versions_up_to_snapshot(
             found.push(PossiblyVisibleVersion { slot, is_live: false });
         }
     }
-    Ok(found)
+    Ok(())
 }
 
-/// Returns the versions of a HOT chain that some snapshot may see.
+/// Adds to `found` the versions of a HOT chain that some snapshot may see.
 fn possibly_visible_versions(
     page: &Page,
     root: u16,
     txn: &Txn,
     horizon: &Horizon,
-) -> Result<Vec<PossiblyVisibleVersion>, StatusPageMissing> {
-    let mut found = Vec::with_capacity(1);
+    found: &mut Vec<PossiblyVisibleVersion>,
+) -> Result<(), StatusPageMissing> {
     for (slot, tuple) in HotChain::new(page, root) {
         if !is_dead(tuple, horizon)? && !is_xmin_aborted(tuple, txn)? {
             found.push(PossiblyVisibleVersion { slot, is_live: is_live(tuple, txn)? });
         }
     }
-    Ok(found)
+    Ok(())
 }
 
 /// Whether the transaction that inserted the version has aborted.

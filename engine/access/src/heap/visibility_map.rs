@@ -104,9 +104,10 @@ impl BlockToModify {
         Ok(page)
     }
 
-    /// Clears the block's all-visible flag and its map bit. Call this with any change to the block's rows, after all
-    /// blocks are latched.
-    pub(super) fn clear_all_visible(&self, mtr: &mut Mtr<'_>, page: LatchHandle) {
+    /// Marks the block for an online rewrite, and clears its all-visible flag and its map bit. Call this with any
+    /// change to the block's rows, after all blocks are latched.
+    pub(super) fn record_change(&self, heap: &Heap, mtr: &mut Mtr<'_>, page: LatchHandle) {
+        heap.changed_blocks.mark(self.block);
         if !is_all_visible(mtr.page(page)) {
             return;
         }

@@ -113,7 +113,7 @@ pub fn cluster_all(steps: &mut dyn TransactionSteps, verbose: bool) -> PgResult<
 }
 
 /// Whether the user may cluster a table that the statement does not name explicitly. If not, the table is skipped.
-fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
+pub(super) fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
     let may = scope.catalog().may_maintain(scope.session_info().user_oid(), &table.class)?;
     if !may && Behavior::MaintainPrivilege.is_enabled() {
         scope.tx.warn(code::WARNING, format!("permission denied to cluster \"{}\", skipping it", table.name));
@@ -142,7 +142,7 @@ pub(crate) fn set_cluster_index(tx: Transaction<'_>, table: Oid, index: Option<&
     mark_clustered(tx, &relation, index)
 }
 
-fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) -> PgResult<()> {
+pub(super) fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     for index in scope.catalog().relation_indexes(table)? {
@@ -196,7 +196,11 @@ fn owning_table_lock_mode(toast: Oid) -> LockMode {
 }
 
 /// Finds the table's index with this name.
-fn find_named_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Arc<Index>> {
+pub(super) fn find_named_index(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    name: &Ident,
+) -> PgResult<Arc<Index>> {
     let Some(found) = scope.catalog().relation_by_name(table.namespace, name.as_str())? else {
         let message = format!("index \"{}\" for table \"{}\" does not exist", name.name, table.name);
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
@@ -208,7 +212,10 @@ fn find_named_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) 
     })
 }
 
-fn previously_clustered_index(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Arc<Index>> {
+pub(super) fn previously_clustered_index(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+) -> PgResult<Arc<Index>> {
     let mut indexes = scope.catalog().relation_indexes(table)?.into_iter();
     indexes.find(|index| index.row.indisclustered).ok_or_else(|| {
         let message = format!("there is no previously clustered index for table \"{}\"", table.name);
@@ -217,7 +224,7 @@ fn previously_clustered_index(scope: &StatementScope<'_>, table: &Relation) -> P
 }
 
 /// Checks that the index is valid, covers all rows, and has an order that CLUSTER can use.
-fn check_clusterable(index: &Index) -> PgResult<()> {
+pub(super) fn check_clusterable(index: &Index) -> PgResult<()> {
     let refuse = |message: String| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     let method = IndexMethod::by_oid(index.method);
     if !method.is_some_and(|method| method.can_cluster) {

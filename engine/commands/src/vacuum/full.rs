@@ -16,23 +16,31 @@ use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_txn::progress::{Command, ProgressParam};
+use redoubt_txn::progress::{Command, ProgressGuard, ProgressParam};
 
-/// The `pg_stat_progress_cluster` command code for CLUSTER.
-const COMMAND_CLUSTER: u32 = 1;
-const COMMAND_VACUUM_FULL: u32 = 2;
+/// The command codes of `pg_stat_progress_repack`.
+#[derive(Clone, Copy)]
+pub(crate) enum RewriteCommand {
+    Cluster = 1,
+    VacuumFull,
+    Repack,
+    AlterTable,
+}
+
 /// The number of rows copied between checks for interrupts.
 const ROWS_PER_INTERRUPT_CHECK: u64 = 1024;
 
 /// The `pg_stat_progress_cluster` phase code for scanning the heap.
 pub(crate) const PHASE_SCANNING_HEAP: u32 = 1;
 const PHASE_WRITING_NEW_HEAP: u32 = 4;
-const PHASE_REBUILDING_INDEX: u32 = 6;
+pub(crate) const PHASE_SWAPPING: u32 = 5;
+pub(crate) const PHASE_REBUILDING_INDEX: u32 = 6;
+pub(crate) const PHASE_CATCH_UP: u32 = 8;
 
 /// The counts of row versions copied by a rewrite, and the table's previous size.
 pub(super) struct RewriteCounts {
     live_rows: u64,
-    recently_dead_rows: u64,
+    pub(super) recently_dead_rows: u64,
     old_pages: u32,
 }
 
@@ -81,13 +89,8 @@ pub(super) fn copy_table_to_new_storage(
 ) -> PgResult<RewriteCounts> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
-    let first = [
-        (ProgressParam::CLUSTER_COMMAND, if order.is_some() { COMMAND_CLUSTER } else { COMMAND_VACUUM_FULL }),
-        (ProgressParam::CLUSTER_INDEX_RELID, order.unwrap_or(0)),
-        (ProgressParam::CLUSTER_PHASE, PHASE_SCANNING_HEAP),
-        (ProgressParam::CLUSTER_HEAP_BLKS_TOTAL, scope.open(table)?.heap.nblocks()),
-    ];
-    let _shown = tx.session_info.backend.start_progress(Command::Cluster, table, &first);
+    let command = if order.is_some() { RewriteCommand::Cluster } else { RewriteCommand::VacuumFull };
+    let _shown = start_rewrite_progress(&scope, command, table, order)?;
     let moved = tx.run_as_table_owner(table, || {
         redoubt_buffer::run_blocking(|| copy_row_versions(&scope, &relation, order))
     })?;
@@ -98,11 +101,61 @@ pub(super) fn copy_table_to_new_storage(
     Ok(moved)
 }
 
+/// Shows a rewrite in `pg_stat_progress_repack` and `pg_stat_progress_cluster`.
+pub(crate) fn start_rewrite_progress(
+    scope: &StatementScope<'_>,
+    command: RewriteCommand,
+    table: Oid,
+    order: Option<Oid>,
+) -> PgResult<ProgressGuard> {
+    let first = [
+        (ProgressParam::CLUSTER_COMMAND, command as u32),
+        (ProgressParam::CLUSTER_INDEX_RELID, order.unwrap_or(0)),
+        (ProgressParam::CLUSTER_PHASE, PHASE_SCANNING_HEAP),
+        (ProgressParam::CLUSTER_HEAP_BLKS_TOTAL, scope.open(table)?.heap.nblocks()),
+    ];
+    Ok(scope.session_info().backend.start_progress(Command::Cluster, table, &first))
+}
+
+/// Passes the rows of a scan to `take`, in the order of an index if one is given.
+pub(crate) fn visit_rows_in_order<'a>(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    order: Option<Oid>,
+    new_scan: &dyn Fn() -> RowVersionScan<'a>,
+    take: &mut dyn FnMut(RowWithVersions<'_>) -> PgResult<()>,
+) -> PgResult<()> {
+    let (backend, mut count) = (&scope.session_info().backend, 0_u64);
+    let mut take = |row: RowWithVersions<'_>| {
+        count += 1;
+        if count.is_multiple_of(ROWS_PER_INTERRUPT_CHECK) {
+            backend.check_for_interrupts()?;
+        }
+        take(row)
+    };
+    let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
+    let mut rows = new_scan();
+    let Some(index) = order else {
+        while let Some(row) = rows.next_row()? {
+            report_row_scanned(&backend.progress, &row);
+            take(row)?;
+        }
+        return Ok(());
+    };
+    with_sorted_keys(scope, relation, index, new_scan(), None, |_, keys| {
+        backend.progress.set(ProgressParam::CLUSTER_PHASE, PHASE_WRITING_NEW_HEAP);
+        while let Some(root) = keys.next_tid()? {
+            rows.row_at_hot_chain_root(root)?.map_or(Ok(()), &mut take)?;
+        }
+        Ok(())
+    })
+}
+
 /// Whether the session is running VACUUM FULL.
 pub(super) fn is_in_vacuum_full(tx: Transaction<'_>) -> bool {
     let progress = &tx.session_info.backend.progress;
     progress.read_if_running(Command::Cluster).is_some()
-        && progress.get(ProgressParam::CLUSTER_COMMAND) == i64::from(COMMAND_VACUUM_FULL)
+        && progress.get(ProgressParam::CLUSTER_COMMAND) == RewriteCommand::VacuumFull as i64
 }
 
 fn copy_row_versions(
@@ -117,7 +170,8 @@ fn copy_row_versions(
     let mut moved = RewriteCounts { live_rows: 0, recently_dead_rows: 0, old_pages: old.heap.nblocks() };
     let (mut version, progress) = (Vec::new(), &scope.tx.session_info.backend.progress);
     let mut rewrite = HeapRewrite::new(&heap, scope.tx.txn(), options);
-    let mut take = |row: RowWithVersions<'_>| {
+    let new_scan = || RowVersionScan::new(old.heap.clone(), scope.tx.txn());
+    visit_rows_in_order(scope, relation, order, &new_scan, &mut |row| {
         for (at, bytes) in row.versions.iter().enumerate() {
             version.clear();
             version.extend_from_slice(bytes);
@@ -127,31 +181,8 @@ fn copy_row_versions(
         let live = u64::from(row.is_live);
         moved.live_rows += live;
         moved.recently_dead_rows += row.versions.len() as u64 - live;
-        match (moved.live_rows + moved.recently_dead_rows).is_multiple_of(ROWS_PER_INTERRUPT_CHECK) {
-            true => scope.session_info().backend.check_for_interrupts(),
-            false => Ok(()),
-        }
-    };
-    let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
-    let mut rows = RowVersionScan::new(old.heap.clone(), scope.tx.txn());
-    match order {
-        None => {
-            while let Some(row) = rows.next_row()? {
-                report_row_scanned(progress, &row);
-                take(row)?;
-            }
-        }
-        Some(index) => {
-            let all = RowVersionScan::new(old.heap.clone(), scope.tx.txn());
-            with_sorted_keys(scope, relation, index, all, None, |_, keys| {
-                progress.set(ProgressParam::CLUSTER_PHASE, PHASE_WRITING_NEW_HEAP);
-                while let Some(root) = keys.next_tid()? {
-                    rows.row_at_hot_chain_root(root)?.map_or(Ok(()), &mut take)?;
-                }
-                Ok(())
-            })?;
-        }
-    }
+        Ok(())
+    })?;
     rewrite.finish()?;
     ddl.switch_to_storage(relation.oid, heap.rel_node())?;
     ddl.update_relation_in_place(relation.oid, |row| {

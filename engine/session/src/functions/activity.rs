@@ -158,7 +158,7 @@ fn pg_stat_get_progress_info(
     let command = match args[0].as_str()?.to_ascii_uppercase().as_str() {
         "VACUUM" => Command::Vacuum,
         "ANALYZE" => Command::Analyze,
-        "CLUSTER" => Command::Cluster,
+        "CLUSTER" | "REPACK" => Command::Cluster,
         "CREATE INDEX" => Command::CreateIndex,
         "COPY" => Command::Copy,
         // Clients cannot request a base backup.

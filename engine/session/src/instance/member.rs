@@ -67,6 +67,12 @@ impl Instance {
         self.shared.enable_distributed_queries(readers, version, &self.settings());
     }
 
+    /// Sets the callback that fails unless the disks have room for new pages that compress to the given number of
+    /// bytes.
+    pub fn set_disk_space_check(&self, check: impl Fn(u64) -> Result<(), String> + Send + Sync + 'static) {
+        self.shared.disk_space_check.get_or_init(|| Box::new(check));
+    }
+
     /// Runs the query fragments that another instance sends over a socket.
     pub fn run_query_fragments(&self, socket: UnixStream) {
         if let Some(peers) = self.shared.peer_connections.get() {

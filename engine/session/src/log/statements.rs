@@ -249,7 +249,7 @@ impl Session {
                     LogStatementLevel::All
                 }
             }
-            U::AlterSystem(_) | U::Cluster { .. } => LogStatementLevel::Ddl,
+            U::AlterSystem(_) | U::Cluster { .. } | U::Repack(_) => LogStatementLevel::Ddl,
             other if crate::utility::is_non_ddl(other) => LogStatementLevel::All,
             _ => LogStatementLevel::Ddl,
         }

@@ -269,6 +269,8 @@ pub struct AlterTable {
     pub commands: Vec<AlterTableCommand>,
     /// Whether ALTER TYPE has CASCADE, so that tables created with `OF type` are altered as well.
     pub cascade: bool,
+    /// Whether this is ALTER TABLE CONCURRENTLY.
+    pub concurrently: bool,
 }
 
 /// One action of ALTER TABLE.

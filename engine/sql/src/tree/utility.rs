@@ -167,6 +167,7 @@ pub enum UtilityStatement {
         relation: Option<ObjectName>,
         index: Option<Ident>,
     },
+    Repack(Repack),
     Reindex {
         kind: ReindexKind,
         options: Vec<DefElem>,
@@ -525,6 +526,17 @@ pub struct VacuumRelation {
     pub only: bool,
     pub name: ObjectName,
     pub columns: Vec<Ident>,
+}
+
+/// A REPACK statement.
+#[derive(Clone, Debug)]
+pub struct Repack {
+    pub options: Vec<DefElem>,
+    /// The table, with the columns to analyze. `None` stands for all tables.
+    pub relation: Option<VacuumRelation>,
+    /// Whether the statement has USING INDEX. Without `index`, it means the one that each table is clustered on.
+    pub using_index: bool,
+    pub index: Option<Ident>,
 }
 
 /// The kind of object that REINDEX targets.

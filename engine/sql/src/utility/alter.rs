@@ -125,11 +125,18 @@ impl Cursor<'_> {
         if object != ObjectType::Sequence && self.at_seq(&["all", "in"]) {
             return self.parse_move_all_in_tablespace(object);
         }
+        let concurrently = object == ObjectType::Table && self.eat("concurrently");
         let if_exists = self.parse_if_exists()?;
         let relation = match object {
             ObjectType::Table | ObjectType::ForeignTable => self.parse_relation_expr()?,
             _ => RelationName { name: self.parse_qualified_name()?, inherit: true, alias: None },
         };
+        if concurrently && self.at("rename") {
+            return self.skip_unimplemented("ALTER TABLE CONCURRENTLY ... RENAME");
+        }
+        if concurrently && self.at_seq(&["set", "schema"]) {
+            return self.skip_unimplemented("ALTER TABLE CONCURRENTLY ... SET SCHEMA");
+        }
         let target = || ObjectRef::from_name(relation.name.clone());
         if self.eat("rename") {
             return self.parse_rename_in_relation(object, target(), if_exists, !relation.inherit);
@@ -173,7 +180,14 @@ impl Cursor<'_> {
             return self.skip_unimplemented("ALTER MATERIALIZED VIEW DEPENDS ON EXTENSION");
         }
         let commands = self.parse_alter_table_commands()?;
-        Ok(UtilityStatement::AlterTable(AlterTable { object, if_exists, relation, commands, cascade: false }))
+        Ok(UtilityStatement::AlterTable(AlterTable {
+            object,
+            if_exists,
+            relation,
+            commands,
+            cascade: false,
+            concurrently,
+        }))
     }
 
     /// Parses the rest of `ALTER TABLE name RENAME`.
@@ -329,6 +343,7 @@ impl Cursor<'_> {
             relation,
             commands,
             cascade,
+            concurrently: false,
         }))
     }
 

@@ -77,6 +77,21 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Cluster { verbose, relation: Some(first), index })
     }
 
+    pub(super) fn parse_repack(&mut self) -> PgResult<UtilityStatement> {
+        self.expect("repack")?;
+        let options = if *self.peek() == Token::LParen { self.parse_utility_options()? } else { Vec::new() };
+        let mut relation = None;
+        if self.at_col_id() {
+            let name = self.parse_qualified_name()?;
+            relation =
+                Some(VacuumRelation { only: false, name, columns: self.parse_optional_column_list()? });
+        }
+        let using_index = self.eat_phrase_if_started(&["using", "index"])?;
+        let names_index = using_index && relation.is_some() && self.at_col_id();
+        let index = names_index.then(|| self.parse_col_id()).transpose()?;
+        Ok(UtilityStatement::Repack(Repack { options, relation, using_index, index }))
+    }
+
     pub(super) fn parse_reindex(&mut self) -> PgResult<UtilityStatement> {
         self.expect("reindex")?;
         let mut options =

@@ -43,6 +43,7 @@ const PARSERS_BY_KEYWORD: &[(&str, StatementParser)] = &[
     ("refresh", |c| c.parse_refresh()),
     ("reindex", |c| c.parse_reindex()),
     ("release", |c| c.parse_transaction()),
+    ("repack", |c| c.parse_repack()),
     ("reset", |c| c.parse_reset()),
     ("revoke", |c| c.parse_grant()),
     ("rollback", |c| c.parse_transaction()),

@@ -40,7 +40,9 @@ impl SessionInterface for StatementScope<'_> {
         table: &Arc<redoubt_catalog::Relation>,
         mode: LockMode,
     ) -> PgResult<bool> {
-        Ok(self.try_open_relation(table.oid, mode)?.is_some_and(|now| Arc::ptr_eq(&now, table)))
+        let Some(now) = self.try_open_relation(table.oid, mode)? else { return Ok(false) };
+        self.check_no_omitted_versions(&now)?;
+        Ok(Arc::ptr_eq(&now, table))
     }
 
     fn has_stale_catalogs(&self) -> bool {

@@ -175,7 +175,9 @@ fn outgoing_edges(
     waiter: &Arc<Backend>,
     start: &Arc<Backend>,
 ) -> Vec<WaitEdge> {
-    let Some((tag, mode)) = waiter.awaited_lock() else { return Vec::new() };
+    // An online rewrite checks for deadlocks again and again, and so resolves those that it is part of.
+    let is_followed = !waiter.is_rewriting_online() || Arc::ptr_eq(waiter, start);
+    let Some((tag, mode)) = waiter.awaited_lock().filter(|_| is_followed) else { return Vec::new() };
     let Some(lock) = shards.iter().find_map(|shard| shard.get(&tag)) else { return Vec::new() };
     let edge = |blocker: &Arc<Backend>, is_soft| WaitEdge {
         waiter: waiter.clone(),

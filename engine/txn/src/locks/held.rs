@@ -1,6 +1,6 @@
 //! Tracks the heavyweight locks that one backend holds.
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::locks::{LockMode, LockModeSet, LockScope, LockTag};
 
@@ -192,6 +192,11 @@ impl HeldLocks {
 
     pub(crate) fn has_relation_lock(&self) -> bool {
         self.by_tag.keys().any(|tag| matches!(tag, LockTag::Relation { .. }))
+    }
+
+    /// Returns one of `tags` that is locked in any mode.
+    pub(super) fn any_held_among(&self, tags: &FxHashSet<LockTag>) -> Option<LockTag> {
+        self.by_tag.keys().copied().find(|tag| tags.contains(tag))
     }
 
     /// Whether a mode that conflicts with `mode` is held on `tag`.

@@ -15,6 +15,7 @@ use crate::backend::{Backend, BackendRegistry};
 use crate::interrupts::Interrupt;
 use crate::locks::contention::LockContention;
 use crate::locks::held::LocalReleaseResult;
+use crate::locks::online::{Gates, being_rewritten_error};
 use crate::locks::shard::{Lock, start_waiting};
 use crate::locks::{LockMode, LockOutcome, LockScope, LockTag, LockWait};
 use crate::manager::TxnManagerState;
@@ -39,6 +40,7 @@ pub struct LockManager {
     /// A counter that numbers row waits in arrival order.
     pub(super) next_wait_ticket: AtomicU64,
     last_commit_lsn: AtomicU64,
+    pub(super) gates: Gates,
 }
 
 #[derive(Default)]
@@ -83,6 +85,7 @@ impl LockManager {
             contention: LockContention::default(),
             next_wait_ticket: AtomicU64::new(0),
             last_commit_lsn: AtomicU64::new(0),
+            gates: Gates::default(),
         }
     }
 
@@ -145,27 +148,23 @@ impl LockManager {
         if is_strong {
             self.strong_lock_slot(tag).strong_lock_count.fetch_add(1, Ordering::SeqCst);
         }
+        let mut refusal = None;
         let (granted, is_stuck) = {
             let mut shard = self.lock_shard(tag);
             let lock = shard.entry(tag).or_default();
             if is_strong {
-                // Later weak lockers see the count. Earlier weak locks are moved to the shared table here.
-                self.backends.for_each_possible_holder(HeldResourceKind::FastPathLocks, |other| {
-                    let mut held = other.held_locks.lock();
-                    held.move_fast_path_locks_to_shared_table(tag)
-                        .iter()
-                        .for_each(|weak| lock.grant(other, weak));
-                    if !held.has_fast_path_locks() {
-                        other.active_bitmap_handle.clear(HeldResourceKind::FastPathLocks);
-                    }
-                });
+                self.collect_fast_path_locks(tag, lock);
             }
             let granted = lock.grant_or_enqueue(backend, mode);
             let is_stuck = !granted && lock.is_upgrade_deadlock(backend, mode);
-            if !granted && wait == LockWait::Block {
-                start_waiting(backend, tag, mode, Instant::now());
+            if !granted && wait == LockWait::Block && is_strong {
+                let rewriter =
+                    lock.conflicting_holders(backend, mode).find(|other| other.is_rewriting_online());
+                refusal = rewriter.map(|rewriter| being_rewritten_error(tag, rewriter));
             }
-            if !granted && wait == LockWait::NoWait {
+            if !granted && wait == LockWait::Block && refusal.is_none() {
+                start_waiting(backend, tag, mode, Instant::now());
+            } else if !granted {
                 lock.leave_queue(backend);
                 if lock.is_unused() {
                     shard.remove(&tag);
@@ -179,9 +178,10 @@ impl LockManager {
         if granted {
             return Ok(LockOutcome::Acquired);
         }
-        let waited = match wait {
-            LockWait::NoWait => Ok(false),
-            LockWait::Block => self.wait(backend, is_stuck).map(|()| true),
+        let waited = match (refusal, wait) {
+            (Some(error), _) => Err(error),
+            (None, LockWait::NoWait) => Ok(false),
+            (None, LockWait::Block) => self.wait(backend, is_stuck).map(|()| true),
         };
         match waited {
             Ok(true) => {
@@ -195,6 +195,30 @@ impl LockManager {
                 not_granted.map(|_| LockOutcome::NotAvailable)
             }
         }
+    }
+
+    /// Moves the weak locks on `tag` to the shared table. The caller has counted a strong lock, which later weak
+    /// lockers see.
+    fn collect_fast_path_locks(&self, tag: LockTag, lock: &mut Lock) {
+        self.backends.for_each_possible_holder(HeldResourceKind::FastPathLocks, |other| {
+            let mut held = other.held_locks.lock();
+            held.move_fast_path_locks_to_shared_table(tag).iter().for_each(|weak| lock.grant(other, weak));
+            if !held.has_fast_path_locks() {
+                other.active_bitmap_handle.clear(HeldResourceKind::FastPathLocks);
+            }
+        });
+    }
+
+    /// Grants `backend` ACCESS EXCLUSIVE in spite of the lock's holders, and passes each to `visit`. They cannot
+    /// release the lock during that call.
+    pub(crate) fn seize(&self, backend: &Arc<Backend>, tag: LockTag, visit: impl FnMut(&Arc<Backend>)) {
+        if self.strongest_held_mode(backend, tag).is_none() {
+            self.grant(backend, tag, LockMode::AccessExclusive);
+        }
+        let mut shard = self.lock_shard(tag);
+        let lock = shard.entry(tag).or_default();
+        self.collect_fast_path_locks(tag, lock);
+        lock.conflicting_holders(backend, LockMode::AccessExclusive).for_each(visit);
     }
 
     /// Grants a prepared transaction a lock that it held before, regardless of other holders and waiters.
@@ -317,7 +341,7 @@ impl LockManager {
         Ok(())
     }
 
-    fn wait_for_holder(
+    pub(super) fn wait_for_holder(
         &self,
         backend: &Arc<Backend>,
         (tag, mode): (LockTag, LockMode),

@@ -20,6 +20,8 @@ const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of waits to follow from one backend to the next, when checking for a deadlock over rows before
 /// `deadlock_timeout` has expired.
 const MAX_WAIT_CHAIN_LENGTH: usize = 24;
+/// How often a waiting online rewrite checks for a deadlock. Other backends leave those that it is part of to it.
+const REWRITE_DEADLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A backend's current or most recent lock wait. It is updated under the lock of the lock table partition that holds
 /// its tag. Moving on to a later version of a row starts a new wait, so the timeouts restart, as in PostgreSQL.
@@ -132,6 +134,7 @@ impl LockManager {
     fn sleep_until_granted(&self, backend: &Arc<Backend>) -> PgResult<()> {
         let is_granted = || backend.is_lock_granted.load(Ordering::SeqCst);
         let mut counted = self.contention.register_wait(backend.last_lock_wait().since);
+        let mut repeated_check = backend.is_rewriting_online().then(Instant::now);
         while !is_granted() {
             if backend.interrupts().is_pending() {
                 // An interrupt is consumed only under the shard's lock, so a simultaneous grant cannot cause it to be
@@ -147,10 +150,10 @@ impl LockManager {
                 let message = "canceling statement due to lock timeout";
                 return self.abandon_wait(backend, || Err(PgError::new(code::LOCK_NOT_AVAILABLE, message)));
             }
-            let check = (!is_deadlock_checked).then(|| since + backend.deadlock_timeout());
-            if check.is_some_and(|at| is_deadlock_suspected || at <= now) {
+            let check = repeated_check.or((!is_deadlock_checked).then(|| since + backend.deadlock_timeout()));
+            if check.is_some_and(|at| is_deadlock_suspected && repeated_check.is_none() || at <= now) {
                 let mut shards = self.lock_all_shards();
-                backend.last_wait.lock().is_deadlock_checked = true;
+                backend.last_wait.lock().is_deadlock_checked = repeated_check.is_none();
                 if let Some(deadlock) = find_deadlock(&mut shards, backend) {
                     // Leave the queue before unlocking the shards, or the same cycle could get a second victim.
                     let tag = backend.last_lock_wait().tag;
@@ -160,7 +163,10 @@ impl LockManager {
                     return Err(deadlock);
                 }
                 drop(shards);
-                self.log_wait(backend, "still waiting for", false);
+                match &mut repeated_check {
+                    Some(at) => *at = now + REWRITE_DEADLOCK_CHECK_INTERVAL,
+                    None => self.log_wait(backend, "still waiting for", false),
+                }
                 continue;
             }
             let until = [check, give_up, counted.recheck_at].into_iter().flatten().min();

@@ -17,6 +17,7 @@ impl Txn {
     /// the innermost one.
     #[cold]
     pub(super) fn assign_xids(&self, for_writing: bool) -> PgResult<Xid> {
+        self.backend.check_snapshot_not_pinned()?;
         let mut state = self.state.lock();
         let numbered = state.levels.iter().rposition(|level| level.xid.is_some()).map_or(0, |at| at + 1);
         for at in numbered..state.levels.len() {

@@ -51,7 +51,9 @@ pub(crate) fn add_table_column(
     let mut constraints = CollectedConstraints::default();
     let mut new = new_column(&scope, column, at, &relation.name, &mut constraints)?;
     scope.check_type_usage([new.type_oid])?;
-    let has_rows = relation.has_storage() && scope.open(table)?.heap.nblocks() > 0;
+    // The table can get rows during an online rewrite.
+    let has_rows = relation.has_storage()
+        && (crate::ddl::online::is_noting_work(tx) || scope.open(table)?.heap.nblocks() > 0);
     // A virtual column is not stored in rows.
     let has_rows = has_rows && new.generated != 'v';
     let mut computed =

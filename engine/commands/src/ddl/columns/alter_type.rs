@@ -6,6 +6,7 @@ use super::new_column::column_collation;
 use super::recreate::ObjectsToRecreate;
 use super::type_compatibility::{RequiredConversion, have_same_index_keys, required_conversion};
 use crate::ddl::event_trigger::{RewriteReason, fire_table_rewrite_triggers};
+use crate::ddl::online::alter::{check_keeps_key_values, check_using};
 use crate::ddl::sequences::sequence::alter_sequence_with_rewrite;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::pending_rows::{ColumnValues, PendingColumns};
@@ -29,6 +30,7 @@ use redoubt_statement::stored_text::{
     expression_table_info, expression_to_stored, virtual_columns, with_analyze_context,
 };
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
 use std::sync::Arc;
 
 /// The column type changes of one statement. Every USING expression sees the row as it was before the statement, and
@@ -274,6 +276,7 @@ fn prepare_type_change(
             Some(virtual_columns(&scope, &relation)?.expand(cast))
         }
     };
+    check_using(&scope, &relation, using)?;
     check_row_type_not_stored(&scope, &relation)?;
     crate::ddl::tables::row_type::check_row_type_not_indexed(&scope, &relation)?;
     Ok(ColumnTypeChange { attnum, new_column, conversion })
@@ -355,7 +358,11 @@ fn collect_column_dependents(
             class::CONSTRAINT => {
                 let stays = match scope.catalog().constraint_by_oid(row.objid)? {
                     Some(key) if key.contype == 'n' => true,
-                    Some(key) if key.contype == 'f' => keeps_keys,
+                    Some(key) if key.contype == 'f' && keeps_keys => true,
+                    Some(key) if key.contype == 'f' => {
+                        check_keeps_key_values(scope, (attnum, change.conversion.as_ref()), &key.conname)?;
+                        false
+                    }
                     Some(key) => {
                         scope.catalog().index_by_oid(key.conindid)?.is_some_and(|index| is_kept(&index))
                     }
@@ -416,12 +423,20 @@ fn store_new_type(
         let text = expression_to_stored(&scope, &expr)?;
         ddl.add_default(relation.oid, attnum, &text, &objects)?;
     }
-    if let Some(sequence) = identity_sequence(&scope, relation, attnum)? {
-        let name = scope.catalog().format_type(new.type_oid, None, &[redoubt_catalog::ddl::PG_CATALOG])?;
-        let kind = SequenceOptionKind::As(redoubt_sql::parse_type_name(&name)?);
-        alter_sequence_with_rewrite(&scope, sequence, &[SequenceOption { kind, pos: 0 }], true)?;
+    let Some(sequence) = identity_sequence(&scope, relation, attnum)? else { return Ok(()) };
+    if let Some(work) = &mut *tx.state.modes.online_work.borrow_mut() {
+        // The sequence's row is copied, which must wait until nobody can call `nextval`.
+        work.sequences.push((sequence, new.type_oid));
+        return tx.lock_relation(&scope, sequence, LockMode::ShareRowExclusive).map(drop);
     }
-    Ok(())
+    set_sequence_type(&scope, sequence, new.type_oid)
+}
+
+/// Gives an identity column's sequence the column's new type.
+pub(crate) fn set_sequence_type(scope: &StatementScope<'_>, sequence: Oid, type_oid: Oid) -> PgResult<()> {
+    let name = scope.catalog().format_type(type_oid, None, &[redoubt_catalog::ddl::PG_CATALOG])?;
+    let kind = SequenceOptionKind::As(redoubt_sql::parse_type_name(&name)?);
+    alter_sequence_with_rewrite(scope, sequence, &[SequenceOption { kind, pos: 0 }], true)
 }
 
 fn cannot_cast_error(name: &Ident, using: bool, generated: bool, shown: &str) -> PgError {

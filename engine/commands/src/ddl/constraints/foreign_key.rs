@@ -135,6 +135,10 @@ fn choose_foreign_key_name(
 /// # Errors
 /// `23503` if a row has none.
 pub(crate) fn check_references(tx: Transaction<'_>, constraint: Oid) -> PgResult<()> {
+    // An online rewrite recreates a key only if its columns keep their values.
+    if crate::ddl::online::is_noting_work(tx) && tx.state.modes.is_recreating_definition.get() {
+        return Ok(());
+    }
     let scope = StatementScope::current(tx)?;
     let row = scope.catalog().constraint_by_oid(constraint)?;
     let row = row.ok_or_else(|| PgError::internal("the foreign key has gone"))?;

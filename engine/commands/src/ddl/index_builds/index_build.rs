@@ -55,6 +55,9 @@ impl SortedIndexEntries {
 /// # Errors
 /// `23505` if a unique index would have duplicates, or an error from evaluating the index's expressions.
 pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+    if crate::ddl::online::note_copy(tx, table) {
+        return Ok(());
+    }
     fill_index(tx, table, index, IndexFillMode::AllEntries)
 }
 
@@ -424,36 +427,43 @@ fn check_exclusion(
     mut rows: RowVersionScan<'_>,
     maker: &mut IndexKeyBuilder,
 ) -> PgResult<()> {
-    let index = maker.index.clone();
     while let Some(row) = rows.next_row()? {
         ctx.storage.txn.backend().check_for_interrupts()?;
         let newest = as_tuple(row.versions.last().expect("a row has a version"))?;
-        if !row.is_live {
-            continue;
+        if row.is_live {
+            check_row_exclusion(ctx, table, maker, row.hot_chain_root, newest)?;
         }
-        let Some(values) = maker.values(ctx, newest)? else { continue };
-        let rival =
-            find_conflicting_row(ctx, &index, &table.heap, &values, row.hot_chain_root, &mut |tuple| {
-                let found = maker.values(ctx, tuple)?;
-                found.ok_or_else(|| {
-                    PgError::internal("a partial index has a row that its condition leaves out")
-                })
-            })?;
-        let Some(rival) = rival else { continue };
-        let mut buf = FetchBuf::default();
-        table.heap.fetch_ignoring_visibility(rival.tid, &mut buf)?;
-        let (new, old) = (maker.format_key(ctx, newest)?, maker.format_key(ctx, buf.tuple())?);
-        let message = format!("could not create exclusion constraint \"{}\"", index.name);
-        return Err(PgError::new(code::EXCLUSION_VIOLATION, message)
-            .detail(format!("Key {new} conflicts with key {old}."))
-            .table(&*table.schema, &*table.name)
-            .constraint(&*index.name));
     }
     Ok(())
 }
 
+/// Checks that no other live row in the index conflicts with the one whose HOT chain starts at `root`.
+pub(super) fn check_row_exclusion(
+    ctx: &ExecContext<'_>,
+    table: &OpenTable,
+    maker: &mut IndexKeyBuilder,
+    root: Tid,
+    newest: TupleRef<'_>,
+) -> PgResult<()> {
+    let index = maker.index.clone();
+    let Some(values) = maker.values(ctx, newest)? else { return Ok(()) };
+    let rival = find_conflicting_row(ctx, &index, &table.heap, &values, root, &mut |tuple| {
+        let found = maker.values(ctx, tuple)?;
+        found.ok_or_else(|| PgError::internal("a partial index has a row that its condition leaves out"))
+    })?;
+    let Some(rival) = rival else { return Ok(()) };
+    let mut buf = FetchBuf::default();
+    table.heap.fetch_ignoring_visibility(rival.tid, &mut buf)?;
+    let (new, old) = (maker.format_key(ctx, newest)?, maker.format_key(ctx, buf.tuple())?);
+    let message = format!("could not create exclusion constraint \"{}\"", index.name);
+    Err(PgError::new(code::EXCLUSION_VIOLATION, message)
+        .detail(format!("Key {new} conflicts with key {old}."))
+        .table(&*table.schema, &*table.name)
+        .constraint(&*index.name))
+}
+
 /// Builds the `23505` error for a duplicate key. The caller adds the table's name.
-fn unique_violation_error(index: &str, key: &str) -> PgError {
+pub(super) fn unique_violation_error(index: &str, key: &str) -> PgError {
     PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
         .detail(format!("Key {key} is duplicated."))
         .constraint(index)

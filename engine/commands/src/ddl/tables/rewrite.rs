@@ -6,6 +6,7 @@ use super::row_check::schema_name;
 use super::row_type::check_row_type_not_stored;
 use super::truncate::check_not_used_by_active_query;
 use crate::ddl::index_builds::index_build::{as_tuple, build_index};
+use crate::ddl::online;
 use redoubt_access::{
     Direction, HeapRewrite, HeapScan, InsertBuffer, RowVersionScan, TupleRef, deform, form_tuple,
 };
@@ -13,10 +14,11 @@ use redoubt_analyze::query::Expr;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{RowEvaluator, SessionInterface};
+use redoubt_exec::{ExecContext, RowEvaluator, SessionInterface};
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::metadata::{PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogReader, compile_row_program};
+use redoubt_statement::modes::{OnlineTableWork, RowConversion};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -71,27 +73,61 @@ pub(crate) fn rewrite_table(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_row_type_not_stored(&scope, &*scope.relation(table)?)?;
-    let mut evaluators = Vec::new();
-    for values in stages.iter().filter(|values| !values.is_empty()) {
-        let exprs =
-            Vec::from_iter(values.iter().map(|(_, expr)| with_constant_tableoid(expr.clone(), table)));
-        evaluators.push((values, self::build_row_evaluator(&scope, &exprs, descs[0])?));
+    let note = |work: &mut OnlineTableWork| {
+        work.needs_copy = true;
+        work.conversions.push(RowConversion { desc: descs[0].clone(), stages: stages.to_vec() });
+    };
+    if scope.relation(table)?.has_storage() && online::note_work(tx, table, note) {
+        return Ok(());
     }
+    let mut converter = RowConverter::new(&scope, table, stages, descs[0])?;
     scope.with_executor(|context| {
-        rewrite_rows(tx, table, descs, versions, |row| {
-            for (values, evaluator) in &mut evaluators {
-                evaluator.evaluate(context, row)?;
-                for (at, (attnum, _)) in values.iter().enumerate() {
-                    row[*attnum as usize - 1] = evaluator.output_value(at).clone();
-                }
-            }
-            Ok(())
-        })
+        rewrite_rows(tx, table, descs, versions, |row| converter.convert(context, row))
     })
 }
 
+/// Computes the columns that a rewrite changes, in the stages that [`rewrite_table`] describes.
+pub(crate) struct RowConverter {
+    /// Each stage's attribute numbers and expressions.
+    stages: Vec<(Vec<i16>, RowEvaluator)>,
+}
+
+impl RowConverter {
+    pub(crate) fn new(
+        scope: &StatementScope<'_>,
+        table: Oid,
+        stages: &[Vec<(i16, Expr)>],
+        desc: &TupleDesc,
+    ) -> PgResult<Self> {
+        let compile = |values: &Vec<(i16, Expr)>| {
+            let (attnums, exprs): (Vec<_>, Vec<_>) = values
+                .iter()
+                .map(|(attnum, expr)| (*attnum, with_constant_tableoid(expr.clone(), table)))
+                .unzip();
+            Ok((attnums, build_row_evaluator(scope, &exprs, desc)?))
+        };
+        Ok(Self {
+            stages: stages
+                .iter()
+                .filter(|values| !values.is_empty())
+                .map(compile)
+                .collect::<PgResult<_>>()?,
+        })
+    }
+
+    pub(crate) fn convert(&mut self, context: &ExecContext<'_>, row: &mut [Datum]) -> PgResult<()> {
+        for (attnums, evaluator) in &mut self.stages {
+            evaluator.evaluate(context, row)?;
+            for (at, attnum) in attnums.iter().enumerate() {
+                row[*attnum as usize - 1] = evaluator.output_value(at).clone();
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Replaces `tableoid` with a constant, since it is the same for all rewritten rows.
-fn with_constant_tableoid(mut expr: Expr, table: Oid) -> Expr {
+pub(crate) fn with_constant_tableoid(mut expr: Expr, table: Oid) -> Expr {
     const TABLEOID: i16 = -6;
     redoubt_analyze::visit::rewrite(&mut expr, 0, &mut |node, _| {
         if matches!(node, Expr::Var(var) if var.attno == TABLEOID) {
@@ -116,6 +152,7 @@ pub(crate) fn rewrite_rows(
         return Ok(());
     }
     let relation = load_relation(tx, table)?;
+    online::check_not_online(tx, &format!("convert the row values stored in \"{}\"", relation.name))?;
     check_not_used_by_active_query(tx, &relation, "ALTER TABLE")?;
     tx.check_no_action_events(&relation, "ALTER TABLE")?;
     tx.with_table_in_use(table, || {
@@ -171,9 +208,13 @@ fn copy_rows_to_new_storage(
         }
     }
     ddl.switch_to_storage(table, heap.rel_node())?;
-    // Every row now stores all its columns, so the missing values are no longer needed.
+    forget_missing_values(&ddl, &relation)
+}
+
+/// Called after a rewrite in which every row has got all its columns.
+pub(crate) fn forget_missing_values(ddl: &Ddl<'_>, relation: &Relation) -> PgResult<()> {
     for attribute in relation.attributes.iter().filter(|attribute| attribute.atthasmissing) {
-        ddl.change_column(table, attribute.attnum, |row| {
+        ddl.change_column(relation.oid, attribute.attnum, |row| {
             row.atthasmissing = false;
             row.attmissingval = Datum::Null;
         })?;
@@ -181,7 +222,7 @@ fn copy_rows_to_new_storage(
     Ok(())
 }
 
-fn check_not_null_values(
+pub(crate) fn check_not_null_values(
     tx: Transaction<'_>,
     relation: &Relation,
     desc: &TupleDesc,
@@ -203,7 +244,8 @@ fn check_not_null_values(
 /// `23505` if a unique index would have duplicates.
 pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
-    if relation.kind == RelKind::PartitionedTable {
+    // An online rewrite builds the indexes of the tables that it copies.
+    if relation.kind == RelKind::PartitionedTable || online::is_noting_work(tx) {
         return Ok(());
     }
     for index in &relation.indexes {

@@ -1,6 +1,7 @@
 //! Validates a table's existing rows by running queries that search for a violation.
 
 use super::pending_rows::{defer_row_check, is_unverified};
+use crate::ddl::online;
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{Params, equal};
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
@@ -91,6 +92,7 @@ fn run_with_latest_snapshot(
     limit: usize,
 ) -> PgResult<Vec<Vec<Datum>>> {
     const PG_CATALOG: Oid = 11;
+    online::check_not_online(tx, "query other tables")?;
     let options = PlanOptions { origin: StatementOrigin::Validation, ..PlanOptions::default() };
     let (scope, planned) = loop {
         let mut scope = StatementScope::with_latest_snapshot(tx)?;
@@ -140,7 +142,21 @@ pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str
 /// # Errors
 /// `23502` or `23514` for the first row that violates one.
 pub(crate) fn verify_rows(tx: Transaction<'_>, table: &Relation, checks: &[RowCheck]) -> PgResult<()> {
-    let violations = checks.iter().map(|check| match check {
+    if online::is_noting_work(tx) {
+        if table.has_storage() {
+            online::note_work(tx, table.oid, |work| work.checks.extend_from_slice(checks));
+        }
+        return Ok(());
+    }
+    let violations = checks.iter().map(|check| violation_condition(table, check));
+    let from = format!("ONLY {}", qualified_table_name(tx, table)?);
+    let Some(at) = first_match(tx, &from, violations.collect::<PgResult<_>>()?)? else { return Ok(()) };
+    Err(violation_error(tx, table, &checks[at])?)
+}
+
+/// Returns the condition under which a row violates a constraint.
+pub(crate) fn violation_condition(table: &Relation, check: &RowCheck) -> PgResult<Expr> {
+    match check {
         RowCheck::NotNull(column) => {
             redoubt_sql::parse_expression(&format!("{} IS NOT DISTINCT FROM NULL", quote_identifier(column)))
         }
@@ -149,10 +165,12 @@ pub(crate) fn verify_rows(tx: Transaction<'_>, table: &Relation, checks: &[RowCh
             let missing = || PgError::internal(format!("cache lookup failed for constraint {name}"));
             negated(row.and_then(|row| row.conbin.as_deref()).ok_or_else(missing)?)
         }
-    });
-    let from = format!("ONLY {}", qualified_table_name(tx, table)?);
-    let Some(at) = first_match(tx, &from, violations.collect::<PgResult<_>>()?)? else { return Ok(()) };
-    let error = match &checks[at] {
+    }
+}
+
+/// Builds the error for an existing row that violates a constraint.
+pub(crate) fn violation_error(tx: Transaction<'_>, table: &Relation, check: &RowCheck) -> PgResult<PgError> {
+    let error = match check {
         RowCheck::NotNull(column) => {
             let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
             PgError::new(code::NOT_NULL_VIOLATION, message).column(column.as_str())
@@ -163,7 +181,7 @@ pub(crate) fn verify_rows(tx: Transaction<'_>, table: &Relation, checks: &[RowCh
             PgError::new(code::CHECK_VIOLATION, message).constraint(name.as_str())
         }
     };
-    Err(error.table(schema_name(tx, table)?, &*table.name))
+    Ok(error.table(schema_name(tx, table)?, &*table.name))
 }
 
 /// Whether a validated CHECK constraint proves that the column has no NULLs. The column's own NOT NULL flag is ignored,

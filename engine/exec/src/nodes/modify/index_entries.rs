@@ -7,7 +7,7 @@ use crate::exec::Exec;
 use crate::index_key::{encode_key, encode_payload};
 use crate::interpret::is_true;
 use crate::referential::{EventSource, RowEvent, unique_violation};
-use redoubt_access::{IndexInsertResult, NewEntry, Tid, UniqueCheckMode, split_gin_keys};
+use redoubt_access::{IndexInsertResult, NewEntry, Tid, UniqueCheckMode};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -114,48 +114,27 @@ pub(super) fn insert_entry(
     has_null: bool,
     check: DuplicateCheck,
 ) -> PgResult<Option<IndexConflict>> {
-    let (facts, NewEntry { key, tid, payload, .. }) = (&index.index, entry);
-    let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-    let note = |key| {
-        txn.record_serializable_write(
-            heap.table_id(),
-            PredicateCheckTarget::Key(RelNode(facts.file_number), key),
-        )
-    };
-    let mut inserted = IndexInsertResult::Done;
-    match &mut target.indexes[at] {
-        OpenIndex::Vector(index) => index.insert(key, tid)?,
-        OpenIndex::Gist(tree, columns) => tree.insert(columns, &[key, payload].concat(), tid, 0)?,
-        OpenIndex::Brin(brin) => brin.add_row_to_summary(tid, key)?,
-        OpenIndex::Gin(_) if let Some(batch) = &mut target.gin_batch => {
-            batch.add(at, key, tid);
-            return Ok(None);
-        }
-        OpenIndex::Gin(tree) => {
-            for key in split_gin_keys(key) {
-                x.ctx.check_for_interrupts()?;
-                tree.insert_row(heap, key, tid, &[])?;
-                note(key)?;
-            }
-            return Ok(None);
-        }
-        OpenIndex::BTree(tree)
-            if !facts.unique || check == DuplicateCheck::Skip || has_null && !facts.nulls_not_distinct =>
-        {
-            tree.insert_with_hint(Some(heap), entry, &mut target.leaf_hints[at])?;
-        }
-        OpenIndex::BTree(tree) => {
-            let unique = if facts.immediate && check == DuplicateCheck::Wait {
-                UniqueCheckMode::Immediate
-            } else {
-                UniqueCheckMode::Deferred
-            };
-            inserted = tree.insert_unique_with_hint(txn, heap, entry, unique, &mut target.leaf_hints[at])?;
-        }
+    let facts = &index.index;
+    if let (OpenIndex::Gin(_), Some(batch)) = (&target.indexes[at], &mut target.gin_batch) {
+        batch.add(at, entry.key, entry.tid);
+        return Ok(None);
     }
+    let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
+    let unique = match check {
+        _ if !facts.unique || has_null && !facts.nulls_not_distinct => None,
+        DuplicateCheck::Skip => None,
+        DuplicateCheck::Wait if facts.immediate => Some(UniqueCheckMode::Immediate),
+        DuplicateCheck::Wait | DuplicateCheck::NoWait => Some(UniqueCheckMode::Deferred),
+    };
     // Record the write for a duplicate too, so that a transaction that searched for the key earlier gets a
     // serialization failure and retries.
-    note(key)?;
+    let inserted =
+        target.indexes[at].insert(x.ctx, heap, entry, unique, &mut target.leaf_hints[at], |key| {
+            txn.record_serializable_write(
+                heap.table_id(),
+                PredicateCheckTarget::Key(RelNode(facts.file_number), key),
+            )
+        })?;
     Ok(match inserted {
         IndexInsertResult::Done => None,
         IndexInsertResult::PossibleDuplicate | IndexInsertResult::Conflict(_) => Some(IndexConflict),
