@@ -22,6 +22,7 @@ mod maintenance;
 mod migrations;
 mod moved_sessions;
 mod network;
+mod online_rewrite;
 mod outdated_copies;
 mod patching;
 mod pgbench;

@@ -239,6 +239,6 @@ fn run_sql(client: &mut Client, sql: &str) -> Result<String, String> {
     client.try_run(sql).map_err(|error| format!("{error}: {sql}"))
 }
 
-fn number_from_env(variable: &str, default: u64) -> u64 {
+pub(crate) fn number_from_env(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }

@@ -9,7 +9,8 @@ use std::fmt::Write;
 use std::process::Command;
 use std::time::Duration;
 
-const BALANCE_SUMS_QUERY: &str = "SELECT count(*), sum(delta), (SELECT sum(abalance) FROM pgbench_accounts),
+pub(crate) const BALANCE_SUMS_QUERY: &str =
+    "SELECT count(*), sum(delta), (SELECT sum(abalance) FROM pgbench_accounts),
                     (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches)
                     FROM pgbench_history";
 

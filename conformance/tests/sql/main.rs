@@ -26,6 +26,7 @@ mod interleaved_ddl;
 mod isolation;
 mod merged_columns;
 mod modules;
+mod online_rewrite;
 mod partitionwise;
 mod plans;
 mod postgis_types;

@@ -50,6 +50,8 @@ pub struct DeferredRowChecks {
 pub struct OnlineWork {
     /// The work on each table's rows.
     pub tables: BTreeMap<Oid, OnlineTableWork>,
+    /// The columns whose type changes, each as its table and attribute number.
+    pub retyped_columns: Vec<(Oid, i16)>,
     /// The identity sequences whose type changes, each with its new type.
     pub sequences: Vec<(Oid, Oid)>,
 }

@@ -8,7 +8,7 @@ pub(crate) mod alter;
 mod rows;
 mod table;
 
-use crate::ddl::columns::alter_type::set_sequence_type;
+use crate::ddl::columns::alter_type::{check_no_new_dependents, set_sequence_type};
 use crate::steps::TransactionSteps;
 use crate::vacuum::{PHASE_CATCH_UP, PHASE_SWAPPING, RewriteCommand, start_rewrite_progress};
 use redoubt_error::{PgError, PgResult, code};
@@ -67,6 +67,9 @@ pub(crate) fn rewrite_online(
         tx.session_info.backend.progress.set(ProgressParam::CLUSTER_PHASE, PHASE_SWAPPING);
         tables.into_iter().try_for_each(|table| table.finish(tx))?;
         let scope = StatementScope::current(tx)?;
+        for &(table, attnum) in &work.retyped_columns {
+            check_no_new_dependents(&scope, table, attnum)?;
+        }
         work.sequences
             .iter()
             .try_for_each(|&(sequence, type_oid)| set_sequence_type(&scope, sequence, type_oid))

@@ -23,6 +23,8 @@ use redoubt_txn::LockMode;
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
+const CONCURRENT_NAME: &str = "REPACK (CONCURRENTLY)";
+
 #[derive(Clone, Copy, Default)]
 struct RepackOptions {
     verbose: bool,
@@ -64,7 +66,7 @@ pub fn repack_in_transaction(tx: Transaction<'_>, statement: &Repack) -> PgResul
     let options = parse_options(statement)?;
     tx.ensure_transaction()?;
     let (None, Some(named)) = (top_level_name(tx, statement, options)?, &statement.relation) else {
-        return Err(not_top_level_error("REPACK of several tables, or with CONCURRENTLY,"));
+        return Err(not_top_level_error(if options.concurrently { CONCURRENT_NAME } else { "REPACK" }));
     };
     let scope = StatementScope::current(tx)?;
     scope.lock_relations_until_list_stable(LockMode::AccessExclusive, || {
@@ -104,7 +106,7 @@ fn top_level_name(
     options: RepackOptions,
 ) -> PgResult<Option<&'static str>> {
     Ok(match &statement.relation {
-        _ if options.concurrently => Some("REPACK (CONCURRENTLY)"),
+        _ if options.concurrently => Some(CONCURRENT_NAME),
         Some(named) if find_table(&StatementScope::current(tx)?, named)?.has_storage() => None,
         _ => Some("REPACK"),
     })

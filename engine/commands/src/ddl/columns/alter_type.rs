@@ -341,12 +341,6 @@ fn collect_column_dependents(
     let column = &relation.attributes[attnum as usize - 1].attname;
     for row in ddl.find_dependents(ObjectAddress::column(relation.oid, attnum))? {
         let object = ObjectAddress { class: row.classid, object: row.objid, sub_id: row.objsubid };
-        let refuse = |what: &str| -> PgResult<()> {
-            let message = format!("cannot alter type of a column used {what}");
-            let described = ddl.describe(object)?;
-            Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
-                .detail(format!("{described} depends on column \"{column}\"")))
-        };
         match row.classid {
             class::RELATION => {
                 if let Some(index) = scope.catalog().index_by_oid(row.objid)?
@@ -381,15 +375,38 @@ fn collect_column_dependents(
                         .detail(format!("Column \"{column}\" is used by generated column \"{other}\".")));
                 }
             }
-            class::REWRITE => refuse("by a view or rule")?,
-            class::TRIGGER => refuse("in a trigger definition")?,
-            class::POLICY => refuse("in a policy definition")?,
-            class::PROC => refuse("by a function or procedure")?,
-            class::STATISTIC_EXT | class::TYPE => {}
-            _ => refuse("by a publication WHERE clause")?,
+            _ => check_may_depend_on_retyped(&ddl, object, column)?,
         }
     }
     Ok(())
+}
+
+/// Rejects an object that depends on a column whose type changes, unless its kind can follow the change.
+fn check_may_depend_on_retyped(ddl: &Ddl<'_>, object: ObjectAddress, column: &str) -> PgResult<()> {
+    let what = match object.class {
+        class::RELATION | class::CONSTRAINT | class::ATTRDEF | class::STATISTIC_EXT | class::TYPE => {
+            return Ok(());
+        }
+        class::REWRITE => "by a view or rule",
+        class::TRIGGER => "in a trigger definition",
+        class::POLICY => "in a policy definition",
+        class::PROC => "by a function or procedure",
+        _ => "by a publication WHERE clause",
+    };
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot alter type of a column used {what}"))
+        .detail(format!("{} depends on column \"{column}\"", ddl.describe(object)?)))
+}
+
+/// Checks again that a column's type may change, once an online rewrite has its locks. Until then others could create
+/// views and the like, which need only a weak lock.
+pub(crate) fn check_no_new_dependents(scope: &StatementScope<'_>, table: Oid, attnum: i16) -> PgResult<()> {
+    let (ddl, relation) = (Ddl::new(scope.store(), &scope.search_path), scope.relation(table)?);
+    for row in ddl.find_dependents(ObjectAddress::column(table, attnum))? {
+        let object = ObjectAddress { class: row.classid, object: row.objid, sub_id: row.objsubid };
+        check_may_depend_on_retyped(&ddl, object, &relation.attributes[attnum as usize - 1].attname)?;
+    }
+    check_row_type_not_stored(scope, &relation)?;
+    crate::ddl::tables::row_type::check_row_type_not_indexed(scope, &relation)
 }
 
 /// Records the new type in the catalogs: in the column's row, its default and its identity sequence.
@@ -423,13 +440,15 @@ fn store_new_type(
         let text = expression_to_stored(&scope, &expr)?;
         ddl.add_default(relation.oid, attnum, &text, &objects)?;
     }
-    let Some(sequence) = identity_sequence(&scope, relation, attnum)? else { return Ok(()) };
+    let sequence = identity_sequence(&scope, relation, attnum)?;
     if let Some(work) = &mut *tx.state.modes.online_work.borrow_mut() {
+        work.retyped_columns.push((relation.oid, attnum));
         // The sequence's row is copied, which must wait until nobody can call `nextval`.
-        work.sequences.push((sequence, new.type_oid));
-        return tx.lock_relation(&scope, sequence, LockMode::ShareRowExclusive).map(drop);
+        work.sequences.extend(sequence.map(|sequence| (sequence, new.type_oid)));
+        return sequence
+            .map_or(Ok(()), |oid| tx.lock_relation(&scope, oid, LockMode::ShareRowExclusive).map(drop));
     }
-    set_sequence_type(&scope, sequence, new.type_oid)
+    sequence.map_or(Ok(()), |sequence| set_sequence_type(&scope, sequence, new.type_oid))
 }
 
 /// Gives an identity column's sequence the column's new type.
