@@ -22,7 +22,7 @@ macro_rules! pages {
     };
 }
 
-pages!(analytics backup cluster extensions limits migrating monitoring operations repair replication security settings upgrading);
+pages!(analytics backup cluster extensions limits migrating monitoring operations repair replication rewriting security settings upgrading);
 
 #[test]
 fn every_page_with_examples_has_a_script() {
