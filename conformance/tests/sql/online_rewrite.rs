@@ -178,13 +178,17 @@ fn only_a_snapshot_that_needs_a_version_that_does_not_convert_fails() {
         step(0, "UPDATE t SET v = '3' WHERE id = 3", ""),
         step(3, OLD_SNAPSHOT, "1"),
         step(0, "DELETE FROM t WHERE id = 1", ""),
-        step(1, "ALTER TABLE CONCURRENTLY t ALTER v TYPE int USING v::int", ""),
+        step(1, "ALTER TABLE CONCURRENTLY t ALTER v TYPE int USING parse(v)", ""),
         step(1, "REPACK t", ""),
         step(2, ROWS, "40001: could not serialize access due to a concurrent rewrite of \"t\""),
         step(3, ROWS, "1|10|1 2|20|2 3|30|3"),
         step(0, ROWS, "2|20|2 3|30|3"),
     ];
-    run_scenario("omitted", &start(), SETUP_SQL, &steps);
+    let setup = format!(
+        "{SETUP_SQL}; CREATE FUNCTION parse(v text) RETURNS int IMMUTABLE LANGUAGE plpgsql SET work_mem = 99 AS
+         'DECLARE n int; BEGIN FOR n IN SELECT generate_series(1, 99) LOOP RETURN v::int; END LOOP; END'"
+    );
+    run_scenario("omitted", &start(), &setup, &steps);
 }
 
 #[test]

@@ -30,6 +30,8 @@ const MAX_WAIT_FOR_USERS: Duration = Duration::from_secs(1);
 const MAX_WAIT_FOR_LOCKS: Duration = Duration::from_millis(80);
 /// How long the last round may take. After that it releases the locks, and is an ordinary round.
 const MAX_LOCKED_ROUND: Duration = Duration::from_millis(80);
+/// How often that may happen before the rewrite gives up.
+const MAX_OVERLONG_ROUNDS: u32 = 30;
 /// How long the application runs undisturbed after a failed attempt.
 const PAUSE_BETWEEN_ATTEMPTS: Duration = Duration::from_millis(300);
 /// The pauses before each change of a row, which are tried in turn while the rounds do not get shorter.
@@ -118,8 +120,8 @@ fn catch_up_and_lock(
     locks: &DeferredLocks<'_>,
     tables: &mut [OnlineTable],
 ) -> PgResult<()> {
-    let backend = &tx.session_info.backend;
-    loop {
+    let (backend, mut overlong_rounds) = (&tx.session_info.backend, 0);
+    while overlong_rounds < MAX_OVERLONG_ROUNDS {
         // Nobody is slowed while this waits.
         tables.iter().for_each(|table| table.slow_writers(Duration::ZERO));
         let are_users_brief = locks.wait_for_users(MAX_WAIT_FOR_USERS)?;
@@ -138,6 +140,7 @@ fn catch_up_and_lock(
                 }
                 backend.check_for_interrupts()
             })?;
+            overlong_rounds += 1;
         }
         drop(exemption);
         if let Some(held) = held {
@@ -147,6 +150,12 @@ fn catch_up_and_lock(
         backend.interrupts().wait(Some(Instant::now() + PAUSE_BETWEEN_ATTEMPTS), || false);
         backend.check_for_interrupts()?;
     }
+    Err(outrun_error())
+}
+
+fn outrun_error() -> PgError {
+    PgError::new(code::OBJECT_IN_USE, "the table is changed faster than its rewrite can follow")
+        .hint("Try again when there are fewer writes.")
 }
 
 /// Runs rounds until one is short. Slows the writers if they outrun it.
@@ -160,10 +169,7 @@ fn catch_up(tx: Transaction<'_>, tables: &mut [OnlineTable]) -> PgResult<()> {
             return Ok(());
         }
         if previous.replace(took).is_some_and(|previous: Duration| took > previous * 3 / 4) {
-            let delay = delays_us.next().map(Duration::from_micros).ok_or_else(|| {
-                PgError::new(code::OBJECT_IN_USE, "the table is changed faster than its rewrite can follow")
-                    .hint("Try again when there are fewer writes.")
-            })?;
+            let delay = delays_us.next().map(Duration::from_micros).ok_or_else(outrun_error)?;
             tables.iter().for_each(|table| table.slow_writers(delay));
         }
     }

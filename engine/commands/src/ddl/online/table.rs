@@ -12,7 +12,9 @@ use crate::ddl::tables::rewrite::{forget_missing_values, rebuild_indexes};
 use crate::ddl::tables::toast::drop_unneeded_toast_table;
 use crate::vacuum::{PHASE_REBUILDING_INDEX, visit_rows_in_order};
 use redoubt_access::compression::CompressionReuseGuard;
-use redoubt_access::{ChangeTracker, CopiedVersions, Heap, HeapRewrite, RowVersionScan, VersionChange};
+use redoubt_access::{
+    ChangeTracker, CopiedVersions, Heap, HeapRewrite, RowVersionScan, TupleRef, VersionChange,
+};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, propagate_transient_error};
 use redoubt_exec::{ExecContext, OpenTable, SessionInterface};
@@ -199,9 +201,7 @@ impl VersionCopier {
             }
             (VersionChange::Superseded(tid, version), Some(rewrite)) => {
                 // The plain statement would not read this version, so its values must not make the rewrite fail.
-                let converted = self.rows.apply(tx, context, (version, false), &mut self.copy);
-                let indexed = converted.and_then(|()| self.indexes.compute_keys(tx, as_tuple(&self.copy)?));
-                if propagate_transient_error(indexed)?.is_err() {
+                if !self.try_convert(tx, context, version)? {
                     self.last_omitted = Some(scope.later_commit(self.last_omitted, version.xmax())?);
                     return Ok(());
                 }
@@ -210,5 +210,23 @@ impl VersionCopier {
                 rewrite.insert(tid, version, &mut self.copy)
             }
         }
+    }
+
+    /// Builds the copy of a version that has ended. Returns false if its conversion or an index's expression fails.
+    fn try_convert(
+        &mut self,
+        tx: Transaction<'_>,
+        context: &ExecContext<'_>,
+        version: TupleRef<'_>,
+    ) -> PgResult<bool> {
+        // A function that fails leaves state behind that only a rollback removes.
+        tx.host.begin_subtransaction()?;
+        let converted = self.rows.apply(tx, context, (version, false), &mut self.copy);
+        let indexed = converted.and_then(|()| self.indexes.compute_keys(tx, as_tuple(&self.copy)?));
+        match indexed {
+            Ok(()) => tx.host.commit_subtransaction(),
+            Err(_) => tx.host.abort_subtransaction(),
+        }
+        Ok(propagate_transient_error(indexed)?.is_ok())
     }
 }
