@@ -39,6 +39,38 @@ fn a_report_on_a_reader_goes_on_across_the_swap_and_holds_up_nobody() {
 }
 
 #[test]
+fn read_committed_on_a_reader_sees_new_commits_after_the_swap() {
+    let cluster = Cluster::start(1, &["max_standby_streaming_delay=-1"]);
+    let mut writer = cluster
+        .connect_writer()
+        .with_setup_sql("SET synchronous_commit = remote_apply; CREATE TABLE other (n int)")
+        .with_setup_sql(SETUP_SQL);
+    let query = "SELECT max(id)::text, (SELECT count(*) FROM other) FROM t";
+    let [mut simple, mut extended, mut dump] =
+        ["READ COMMITTED", "READ COMMITTED", "REPEATABLE READ"].map(|level| {
+            cluster.connect_reader().with_setup_sql(&format!("BEGIN ISOLATION LEVEL {level}; {query}"))
+        });
+    extended.raw.send(b'P', format!("s\0{query}\0\0\0").as_bytes());
+    let mut execute = || {
+        extended.raw.send(b'B', b"\0s\0\0\0\0\0\0\0");
+        extended.raw.send(b'E', b"\0\0\0\0\0");
+        extended.raw.send(b'S', b"");
+        extended.read_result().expect("a row")
+    };
+    assert_eq!(execute(), "899|0");
+    for (rewrite, id, rows) in [
+        ("REPACK (CONCURRENTLY) t", "1000", "1000|1"),
+        ("ALTER TABLE CONCURRENTLY t ALTER id TYPE bigint", "5000000000", "5000000000|2"),
+    ] {
+        writer.run(rewrite);
+        writer.run(&format!("INSERT INTO t VALUES ({id}); INSERT INTO other VALUES (1)"));
+        simple.assert_result(query, rows);
+        assert_eq!(execute(), rows);
+    }
+    dump.assert_result("SELECT max(id), pg_typeof(max(id)) FROM t", "899|integer");
+}
+
+#[test]
 fn a_failover_during_a_rewrite_leaves_the_old_table() {
     let cluster = Cluster::start(1, &[]);
     let mut user =

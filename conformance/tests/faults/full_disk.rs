@@ -71,6 +71,21 @@ fn writes_fail_on_a_full_disk_and_resume_in_multi_process_mode() {
 }
 
 #[test]
+fn an_online_rewrite_does_not_begin_without_space_for_its_copy() {
+    let Some(disk) = TestFileSystem::with_size("1G") else { return };
+    let server = start(&disk, 1, &[]);
+    server.psql(CREATE_INCOMPRESSIBLE_DATA_SQL);
+    server.psql("INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 20)");
+    let filling = disk.fill_leaving_free(100 << 20);
+    let error = server.try_psql("REPACK (CONCURRENTLY) ballast").expect_err("no room");
+    assert!(error.contains("not enough space on the disk"), "{error}");
+    server.psql("INSERT INTO ballast VALUES ('')");
+    drop(filling);
+    server.psql("REPACK (CONCURRENTLY) ballast");
+    assert_eq!(server.psql("SELECT count(*) FROM ballast"), "20021");
+}
+
+#[test]
 fn a_blocked_write_can_be_interrupted() {
     let Some(disk) = TestFileSystem::with_size("1G") else { return };
     let server = start(&disk, 100, &[]);

@@ -344,6 +344,15 @@ impl Session {
         Err(PgError::new(code::QUERY_CANCELED, format!("timed out while waiting for LSN {text}")))
     }
 
+    /// Called before a client's statement. If a reader has replayed an online rewrite of a table that the transaction
+    /// uses, the statement moves on to the new table, unless a cursor or a portal may still read the old one.
+    #[inline]
+    pub(crate) fn move_past_online_rewrites(&self) {
+        if let Some(txn) = self.txn.get() {
+            txn.unpin_snapshot(|| self.cursors.borrow().is_empty() && self.portals.are_all_finished());
+        }
+    }
+
     /// Implements `redoubt.read_consistency = session`: before a transaction on a reader, waits until all commits
     /// acknowledged so far are visible.
     pub(crate) fn wait_for_acknowledged_commits(&self) -> PgResult<()> {

@@ -131,6 +131,8 @@ impl Session {
 
     fn prepare(&mut self, name: &str, text: &str, types: &[Oid]) -> PgResult<()> {
         self.save_portals_before_statement()?;
+        self.move_past_online_rewrites();
+        self.has_unbound_parse = true;
         if name.is_empty() && self.reuse_unnamed_statement(text, types)? {
             return Ok(());
         }
@@ -333,6 +335,10 @@ impl Session {
             return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{portal}\" already exists")));
         }
         self.save_portals_before_statement()?;
+        // A statement that was just parsed keeps the columns that it was parsed with.
+        if !std::mem::take(&mut self.has_unbound_parse) {
+            self.move_past_online_rewrites();
+        }
         check_bind_counts(statement, formats.len(), values.len(), prepared.param_types.len())?;
         let mut bound = Box::new(Portal {
             columns: prepared.columns_with_formats(result_formats)?,
@@ -446,6 +452,7 @@ impl Session {
     /// Returns only fatal errors.
     pub fn sync(&mut self, client: &mut dyn Client) -> PgResult<()> {
         self.stop_statement_timer();
+        self.has_unbound_parse = false;
         let result = self.commit_implicit_transaction();
         let settled = self.finish_command(result, "", client);
         self.report_idle();

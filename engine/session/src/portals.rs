@@ -209,6 +209,13 @@ impl Portals {
         all.unnamed.is_none() && all.named.is_empty()
     }
 
+    /// Whether no portal will run its statement any further.
+    pub(crate) fn are_all_finished(&self) -> bool {
+        let all = self.0.borrow();
+        let mut portals = all.unnamed.iter().chain(all.named.values());
+        portals.all(|portal| matches!(portal.state, PortalState::Finished | PortalState::Failed))
+    }
+
     pub(crate) fn take_spare_params(&mut self) -> Vec<Datum> {
         std::mem::take(&mut self.0.get_mut().spare_params)
     }

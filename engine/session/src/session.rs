@@ -119,6 +119,8 @@ pub struct Session {
     pub(crate) replication_connection: Option<crate::replication::ReplicationConnection>,
     /// Whether a client is waiting for responses. False for internal sessions, which receive no messages.
     pub(crate) has_client: bool,
+    /// Whether a Parse has come since the last Bind or Sync.
+    pub(crate) has_unbound_parse: bool,
     /// The database's `dathasloginevt` when the session started.
     pub(crate) may_have_login_triggers: bool,
     /// The information about this session that its log entries need.
@@ -233,6 +235,7 @@ impl Session {
             routine_state: redoubt_routines::routine::RoutineState::default(),
             seen_reload_count,
             has_client: false,
+            has_unbound_parse: false,
             may_have_login_triggers: found.may_have_login_triggers,
             statement_timer: None,
             transaction_timer: RefCell::default(),

@@ -239,6 +239,7 @@ impl Session {
             instance: _,
             notices: _,
             has_client: _,
+            has_unbound_parse: _,
             may_have_login_triggers: _,
         } = self;
         let ties = [

@@ -133,6 +133,7 @@ impl Session {
             return Ok(());
         }
         self.start_statement_timer()?;
+        self.move_past_online_rewrites();
         let began = self.capture_baseline();
         let known = self.transaction_statement_cache.get_mut().get_mut(text).cloned();
         if known.is_none()
@@ -162,6 +163,7 @@ impl Session {
                 self.report_substatement(&text[statement.text_range.clone()]);
             }
             self.start_statement_timer()?;
+            self.move_past_online_rewrites();
             let began = self.capture_baseline();
             let own = &text[statement.text_range.clone()];
             // The meaning of backslashes was fixed when the whole text was read, and a SET may have changed it since. A

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use redoubt_buffer::{Lsn, ReservedIdKind};
 use redoubt_error::{PgError, PgResult, code};
 
+use crate::Isolation;
 use crate::backend::{Backend, BackendId};
 use crate::journal::{ReplicaCommitEffects, TxnOutcomes};
 use crate::locks::{LockMode, LockScope, LockTag, LockWait};
@@ -101,7 +102,7 @@ impl TxnManager {
         }
         for &tag in &effects.swapped {
             locks.seize(&backend, tag, |user| {
-                user.pinned_snapshot.pin(self.snapshot_without_waiting(user, CommandId::FIRST))
+                user.pinned_snapshot.pin(self.snapshot_without_waiting(user, CommandId::FIRST), vdl)
             });
         }
         ReplayLockGuard { txns: self.clone(), backend, vdl }
@@ -109,17 +110,20 @@ impl TxnManager {
 }
 
 /// The snapshot of a transaction on a read replica that used a table when its online rewrite was replayed. It stands
-/// for all the transaction's later snapshots, of rows and of catalogs. So the transaction sees what it would have seen
-/// if replay had waited for it, and its plans and the table's storage stay in step.
+/// for the transaction's later snapshots, of rows and of catalogs, until [`crate::Txn::unpin_snapshot`] or its end. So
+/// the transaction sees what it would have seen if replay had waited for it, and its plans and the table's storage stay
+/// in step.
 #[derive(Default)]
 pub(crate) struct PinnedSnapshot {
     is_set: AtomicBool,
-    snapshot: Mutex<Option<Snapshot>>,
+    /// The snapshot, and the LSN from which on new snapshots see every rewrite that it was pinned for.
+    snapshot: Mutex<Option<(Snapshot, Lsn)>>,
 }
 
 impl PinnedSnapshot {
-    fn pin(&self, snapshot: Snapshot) {
-        self.snapshot.lock().get_or_insert(snapshot);
+    fn pin(&self, snapshot: Snapshot, swap_lsn: Lsn) {
+        let mut pinned = self.snapshot.lock();
+        pinned.get_or_insert((snapshot, swap_lsn)).1 = swap_lsn;
         self.is_set.store(true, Ordering::SeqCst);
     }
 
@@ -129,17 +133,26 @@ impl PinnedSnapshot {
             return fresh;
         }
         let pinned = self.snapshot.lock();
-        let pinned = pinned.as_ref().filter(|pinned| pinned.database() == fresh.database());
-        pinned.map(|pinned| pinned.with_command(fresh.command())).unwrap_or(fresh)
+        let pinned = pinned.as_ref().filter(|(pinned, _)| pinned.database() == fresh.database());
+        pinned.map(|(pinned, _)| pinned.with_command(fresh.command())).unwrap_or(fresh)
     }
 
     /// Called when the transaction has released its locks, after which nothing can be pinned for it.
     #[inline]
     pub(crate) fn release(&self) {
         if self.is_set.load(Ordering::SeqCst) {
-            self.is_set.store(false, Ordering::SeqCst);
-            self.snapshot.lock().take();
+            self.release_if(|_| true);
         }
+    }
+
+    #[cold]
+    fn release_if(&self, is_due: impl FnOnce(Lsn) -> bool) {
+        let mut pinned = self.snapshot.lock();
+        let released = pinned.take_if(|(_, swap_lsn)| is_due(*swap_lsn));
+        self.is_set.store(pinned.is_some(), Ordering::SeqCst);
+        // Dropping a snapshot takes another lock.
+        drop(pinned);
+        drop(released);
     }
 }
 
@@ -159,6 +172,18 @@ impl Backend {
 }
 
 impl crate::Txn {
+    /// Lets a READ COMMITTED transaction see new commits again, if an online rewrite has pinned its snapshot. Call this
+    /// between statements. `is_idle` tells whether none of the transaction's plans may still run.
+    #[inline]
+    pub fn unpin_snapshot(&self, is_idle: impl FnOnce() -> bool) {
+        let pinned = &self.backend().pinned_snapshot;
+        if pinned.is_set.load(Ordering::SeqCst) && self.isolation() == Isolation::ReadCommitted && is_idle() {
+            // Until the swap is visible, the next statement would be planned for the old table.
+            let vdl = self.manager().inner.space.pool().vdl();
+            pinned.release_if(|swap_lsn| swap_lsn <= vdl);
+        }
+    }
+
     /// Makes read replicas take an ACCESS EXCLUSIVE lock before this transaction's commit becomes visible there,
     /// without taking the lock on the writer.
     pub fn lock_on_replicas(&self, tag: LockTag) {
