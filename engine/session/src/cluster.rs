@@ -276,6 +276,7 @@ impl Session {
             U::Lock { .. }
             | U::Vacuum(_)
             | U::Cluster { .. }
+            | U::Repack(_)
             | U::Reindex { .. }
             | U::Listen { .. }
             | U::Notify { .. } => self.check_not_in_recovery(&utility.command_tag()),
@@ -338,9 +339,18 @@ impl Session {
         let Datum::Lsn(lsn) = lsn else { return Err(lsn.type_mismatch_error("pg_lsn")) };
         let limit = if timeout_ms == 0 { Duration::MAX } else { Duration::from_millis(timeout_ms.into()) };
         if self.wait_for_condition(WaitCondition::Visible(Lsn::new(lsn)), limit)? {
-            return Ok(());
+            return self.info.backend.check_snapshot_not_pinned();
         }
         Err(PgError::new(code::QUERY_CANCELED, format!("timed out while waiting for LSN {text}")))
+    }
+
+    /// Called before a client's statement. If a reader has replayed an online rewrite of a table that the transaction
+    /// uses, the statement moves on to the new table, unless a cursor or a portal may still read the old one.
+    #[inline]
+    pub(crate) fn move_past_online_rewrites(&self) {
+        if let Some(txn) = self.txn.get() {
+            txn.unpin_snapshot(|| self.cursors.borrow().is_empty() && self.portals.are_all_finished());
+        }
     }
 
     /// Implements `redoubt.read_consistency = session`: before a transaction on a reader, waits until all commits
