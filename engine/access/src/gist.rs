@@ -16,7 +16,7 @@ mod vacuum;
 
 pub use build::GistBuilder;
 pub use keys::{
-    GistColumns, GistCondition, GistTest, build_gist_key, gist_curve_position, is_coarser_gist_key,
+    GistColumns, GistCondition, GistTest, build_gist_key, is_coarser_gist_key, write_gist_curve_position,
 };
 pub use search::{GistEntry, GistSearch, gist_distance_rank};
 

@@ -51,7 +51,7 @@ pub use engine::Engine;
 pub use gin::{GinSearch, encode_gin_keys, split_gin_keys, visit_gin_key_ranges};
 pub use gist::{
     Gist, GistBuilder, GistColumns, GistCondition, GistEntry, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES,
-    build_gist_key, gist_curve_position, gist_distance_rank, is_coarser_gist_key,
+    build_gist_key, gist_distance_rank, is_coarser_gist_key, write_gist_curve_position,
 };
 pub use heap::block_rows::BlockRows;
 pub use heap::partial::{DetoastedRow, MaybeToastedRow, MaybeToastedTuple, StoredValue};

@@ -287,7 +287,9 @@ fn vacuum_table(
     let _shown = tx.session_info.backend.start_progress(Command::Vacuum, relation.oid, &[]);
     let scope = StatementScope::current(tx)?;
     let table = scope.open(relation.oid)?;
-    let indexes = scope.catalog().relation_indexes(&relation)?;
+    let mut indexes = scope.catalog().relation_indexes(&relation)?;
+    // A failed concurrent build may have left half a tree.
+    indexes.retain(|index| index.row.indisready || index.row.indisvalid);
     let trees: PgResult<Vec<Arc<dyn AccessMethod>>> =
         indexes.iter().map(|index| index.open(scope.engine())).collect();
     let trees = trees?;

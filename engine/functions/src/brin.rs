@@ -2,6 +2,7 @@
 //! format.
 
 use crate::GistClass;
+use crate::key::leading_u128;
 use md5::{Digest, Md5};
 use redoubt_error::{PgError, PgResult};
 use std::ops::RangeInclusive;
@@ -54,7 +55,7 @@ pub struct BrinLayout {
 /// Returns the first 16 bytes of an index key, zero-padded, as a number. BRIN summaries store their minimum and maximum
 /// in this form.
 pub fn key_to_bound(key: &[u8]) -> u128 {
-    u128::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
+    leading_u128(key)
 }
 
 #[derive(Clone, Copy)]
@@ -70,7 +71,24 @@ struct ColumnSummary<'a> {
 const EMPTY_SUMMARY: ColumnSummary<'_> =
     ColumnSummary { has_nulls: false, min: u128::MAX, max: 0, class_data: &[] };
 
-impl ColumnSummary<'_> {
+impl<'a> ColumnSummary<'a> {
+    /// Reads a column's summary from the start of `bytes`, and advances past it.
+    fn read(class: BrinClass, bytes: &mut &'a [u8]) -> PgResult<Self> {
+        let damaged = || PgError::index_corrupted("a summary of a BRIN index is damaged");
+        let mut take = |count: usize| bytes.split_off(..count).ok_or_else(damaged);
+        let head = take(HEADER_BYTES)?;
+        let len = match class {
+            BrinClass::MinMax => 0,
+            _ => take(2).map(|len| u16::from_be_bytes([len[0], len[1]]))?,
+        };
+        Ok(ColumnSummary {
+            has_nulls: head[0] != 0,
+            min: key_to_bound(&head[1..]),
+            max: key_to_bound(&head[1 + BOUND_BYTES..]),
+            class_data: take(len.into())?,
+        })
+    }
+
     fn write(self, class: BrinClass, out: &mut Vec<u8>) {
         out.push(u8::from(self.has_nulls));
         out.extend([self.min, self.max].map(u128::to_be_bytes).as_flattened());
@@ -138,9 +156,22 @@ impl BrinLayout {
     /// `XX002` for a corrupted summary.
     pub fn merge_summaries(&self, one: &[u8], other: &[u8], with_slack: bool) -> PgResult<Vec<u8>> {
         let mut out = Vec::with_capacity(one.len());
-        for ((a, b), &class) in
-            self.decode_summaries(one)?.into_iter().zip(self.decode_summaries(other)?).zip(&self.classes)
-        {
+        self.write_merged_summaries(one, other, with_slack, &mut out).map(|()| out)
+    }
+
+    /// Like [`BrinLayout::merge_summaries`], but appends the union to `out`.
+    ///
+    /// # Errors
+    /// `XX002` for a corrupted summary.
+    pub fn write_merged_summaries(
+        &self,
+        mut one: &[u8],
+        mut other: &[u8],
+        with_slack: bool,
+        out: &mut Vec<u8>,
+    ) -> PgResult<()> {
+        for &class in &self.classes {
+            let (a, b) = (ColumnSummary::read(class, &mut one)?, ColumnSummary::read(class, &mut other)?);
             let (min, max) = (a.min.min(b.min), a.max.max(b.max));
             let slack = |moves: bool| {
                 if moves && with_slack { max.saturating_sub(min) / BOUND_WIDENING_DIVISOR } else { 0 }
@@ -169,18 +200,23 @@ impl BrinLayout {
                 max,
                 class_data: self.class_data_or_empty(&detail),
             }
-            .write(class, &mut out);
+            .write(class, out);
         }
-        Ok(out)
+        Ok(())
     }
 
     /// Whether a row in the summarized range may pass all tests. Each test is paired with its column's index.
     ///
     /// # Errors
     /// `XX002` for a corrupted summary.
-    pub fn may_match(&self, summary: &[u8], tests: &[(usize, BrinTest)]) -> PgResult<bool> {
-        let columns = self.decode_summaries(summary)?;
-        Ok(tests.iter().all(|(at, test)| columns[*at].may_contain(self.classes[*at], test)))
+    pub fn may_match(&self, mut summary: &[u8], tests: &[(usize, BrinTest)]) -> PgResult<bool> {
+        for (column, &class) in self.classes.iter().enumerate() {
+            let own = ColumnSummary::read(class, &mut summary)?;
+            if tests.iter().any(|(at, test)| *at == column && !own.may_contain(class, test)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn max_class_data_bytes(&self) -> usize {
@@ -189,26 +225,6 @@ impl BrinLayout {
 
     fn class_data_or_empty<'a>(&self, detail: &'a [u8]) -> &'a [u8] {
         if detail.len() <= self.max_class_data_bytes() { detail } else { &[] }
-    }
-
-    fn decode_summaries<'a>(&self, mut bytes: &'a [u8]) -> PgResult<Vec<ColumnSummary<'a>>> {
-        let columns = self.classes.iter().map(|class| {
-            let head = bytes.split_off(..HEADER_BYTES)?;
-            let len = match class {
-                BrinClass::MinMax => 0,
-                _ => u16::from_be_bytes(*bytes.split_off(..2)?.first_chunk()?),
-            };
-            let class_data = bytes.split_off(..usize::from(len))?;
-            Some(ColumnSummary {
-                has_nulls: head[0] != 0,
-                min: key_to_bound(&head[1..]),
-                max: key_to_bound(&head[1 + BOUND_BYTES..]),
-                class_data,
-            })
-        });
-        columns
-            .collect::<Option<_>>()
-            .ok_or_else(|| PgError::index_corrupted("a summary of a BRIN index is damaged"))
     }
 }
 

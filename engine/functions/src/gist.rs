@@ -7,6 +7,7 @@
 
 pub mod bounds;
 pub(crate) mod boxes;
+pub mod curve;
 pub(crate) mod ranges;
 mod signature_bounds;
 pub mod terms;
@@ -21,9 +22,6 @@ use std::fmt::Debug;
 
 /// The cost of inserting a value under a key. Lower is better, and the second number breaks ties.
 pub type InsertPenalty = (f64, f64);
-
-/// Maps a key to its position on a space-filling curve.
-pub type SpaceFillingCurveFn = fn(&[u8]) -> u64;
 
 /// The strategy number of a nearest-neighbour search. An operator class with several distance operators numbers them
 /// consecutively, starting from this one.
@@ -77,9 +75,16 @@ pub trait GistClass: Debug + Send + Sync {
         None
     }
 
-    /// Returns a space-filling curve, if the class has one. The index is then built by sorting keys along it.
-    fn space_filling_curve(&self) -> Option<SpaceFillingCurveFn> {
-        None
+    /// Whether the class implements [`GistClass::write_curve_position`]. An index whose columns all do is built by
+    /// sorting.
+    fn has_space_filling_curve(&self) -> bool {
+        false
+    }
+
+    /// Appends a leaf key's position on a space-filling curve, as bytes that sort in the curve's order. Keys that are
+    /// close in that order should have a small union. Positions are not stored.
+    fn write_curve_position(&self, key: &[u8], out: &mut Vec<u8>) {
+        let _ = (key, out);
     }
 
     /// Returns a variant of this operator class whose bit signatures are `bytes` long (the `siglen` option). Returns

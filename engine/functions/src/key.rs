@@ -8,7 +8,7 @@ mod layout;
 mod prefix;
 
 pub use layout::KeyLayout;
-pub use prefix::{PrefixBuilder, SortKeyPrefix, leading_u64};
+pub use prefix::{PrefixBuilder, SortKeyPrefix, leading_u64, leading_u128};
 
 use crate::text::trim_bpchar_padding;
 use crate::{Datum, Oid, types};

@@ -76,7 +76,7 @@ pub use env::{
 };
 pub use geometry::{Geometry, Point};
 pub use gin::{GinClass, GinQuery, gin_class};
-pub use gist::{DISTANCE_STRATEGY, GistClass, InsertPenalty, SpaceFillingCurveFn, bounds, gist_class, terms};
+pub use gist::{DISTANCE_STRATEGY, GistClass, InsertPenalty, bounds, curve, gist_class, terms};
 pub use hash::{hash_float, hash_words};
 pub use io::functions::type_of_io_function;
 pub use jsonb::assign::assign_jsonb;

@@ -18,6 +18,7 @@ use crate::model::{
 };
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::corrupt_value_error;
+use redoubt_functions::curve::hilbert_distance;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{Datum, memory};
 
@@ -169,37 +170,6 @@ pub(crate) fn hilbert_sort_key(bounds: Bounds, srid: i32) -> u64 {
         if at.is_nan() { 0x7FC0_0000 } else { (at as f32).to_bits() }
     };
     hilbert_distance(cell(1, center.y), cell(0, center.x))
-}
-
-/// Returns the distance of a cell along the Hilbert curve of order 32.
-pub fn hilbert_distance(x: u32, y: u32) -> u64 {
-    /// A lookup table for computing Hilbert curve distances. It maps the current orientation and four bits each of X
-    /// and Y to the next orientation and eight bits of the distance.
-    static HILBERT_STEP_TABLE: [u16; 1024] = {
-        let (mut steps, mut at) = ([0; 1024], 0);
-        while at < 1024 {
-            let (mut swapped, mut mirrored, mut distance, mut bit) = (at >> 9, at >> 8 & 1, 0, 4);
-            while bit > 0 {
-                bit -= 1;
-                let (x, y) = ((at >> (bit + 4) & 1) ^ mirrored, (at >> bit & 1) ^ mirrored);
-                let (x, y) = if swapped == 1 { (y, x) } else { (x, y) };
-                distance = distance << 2 | ((3 * x) ^ y);
-                if y == 0 {
-                    (swapped, mirrored) = (swapped ^ 1, mirrored ^ x);
-                }
-            }
-            steps[at] = (swapped << 9 | mirrored << 8 | distance) as u16;
-            at += 1;
-        }
-        steps
-    };
-    let (mut step, mut distance) = (0, 0);
-    for shift in [28, 24, 20, 16, 12, 8, 4, 0] {
-        step =
-            u32::from(HILBERT_STEP_TABLE[(step & 0x300 | (x >> shift & 15) << 4 | y >> shift & 15) as usize]);
-        distance = distance << 8 | u64::from(step & 0xFF);
-    }
-    distance
 }
 
 /// Returns the bits of a float, using one canonical NaN. Processors produce different NaNs, but equal values must have

@@ -8,7 +8,7 @@ use redoubt_buffer::{BlockNo, PinnedPage, run_blocking};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::Op;
 
-use crate::gist::keys::{GistColumns, has_lower_penalty, union_of_two_keys};
+use crate::gist::keys::{GistColumns, index_of_lowest_penalty, union_of_two_keys};
 use crate::gist::node::{Node, leaf_item};
 use crate::gist::{Gist, MAX_GIST_ENTRY_BYTES, ROOT_BLOCK, corruption_error};
 use crate::tuple::Tid;
@@ -34,26 +34,29 @@ impl Gist {
     pub fn insert(&self, columns: &GistColumns, key: &[u8], tid: Tid, spare_bytes: usize) -> PgResult<()> {
         let item = try_encode_leaf_item(tid, key)?;
         self.pool().throttle()?;
-        if self.insert_into_leaf(columns, key, &item, spare_bytes)? {
+        let mut path = self.descend(columns, key)?;
+        if let Some(path) = &path
+            && self.insert_into_leaf(path, &item, spare_bytes)?
+        {
             return Ok(());
         }
-        let _structure = match self.structure_lock.try_lock() {
-            Some(guard) => guard,
-            None => run_blocking(|| self.structure_lock.lock()),
+        let _structure = self.structure_lock.try_lock().unwrap_or_else(|| {
+            path = None;
+            run_blocking(|| self.structure_lock.lock())
+        });
+        // From here on, inner nodes do not change.
+        let path = match path.filter(|path| has_unchanged_inner_nodes(path)) {
+            Some(path) => path,
+            None => self
+                .descend(columns, key)?
+                .ok_or_else(|| PgError::index_corrupted("an index leads to a node that is not in it"))?,
         };
-        self.insert_with_structure_lock(columns, key, &item, spare_bytes)
+        self.insert_with_structure_lock(columns, &path, (key, &item, spare_bytes))
     }
 
     /// Tries to insert an item by modifying only its leaf. Returns false if ancestors must change too, or the leaf must
     /// be split.
-    fn insert_into_leaf(
-        &self,
-        columns: &GistColumns,
-        key: &[u8],
-        item: &[u8],
-        spare_bytes: usize,
-    ) -> PgResult<bool> {
-        let Some(path) = self.descend(columns, key)? else { return Ok(false) };
+    fn insert_into_leaf(&self, path: &[PathStep], item: &[u8], spare_bytes: usize) -> PgResult<bool> {
         let (leaf, inner) = path.split_last().expect("the way ends on a leaf");
         if !inner.iter().all(|step| step.covers_new_key) {
             return Ok(false);
@@ -76,7 +79,7 @@ impl Gist {
 
     /// Returns the path from the root to the best leaf for `key`, or `None` if a node on it was concurrently split or
     /// deleted.
-    pub(super) fn descend(&self, columns: &GistColumns, key: &[u8]) -> PgResult<Option<Vec<PathStep>>> {
+    fn descend(&self, columns: &GistColumns, key: &[u8]) -> PgResult<Option<Vec<PathStep>>> {
         let (mut block, mut parent_lsn, mut level) = (ROOT_BLOCK, u64::MAX, None);
         let mut path = Vec::new();
         loop {
@@ -96,8 +99,8 @@ impl Gist {
                 path.push(PathStep { block, pin, parent_lsn, slot: 0, covers_new_key: true });
                 return Ok(Some(path));
             }
-            let slot = lowest_penalty_child(columns, node, key)
-                .ok_or_else(|| corruption_error(&page, "it has no children"))?;
+            let slot = index_of_lowest_penalty(columns, (0..node.len()).map(|slot| node.key(slot)), key)
+                .ok_or_else(|| corruption_error(&page, "it has no children"))? as u16;
             let covers_new_key = union_of_two_keys(columns, node.key(slot), key) == node.key(slot);
             let child = node.child(slot);
             drop(page);
@@ -119,12 +122,7 @@ pub(super) fn try_encode_leaf_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
     Ok(item)
 }
 
-/// Returns the slot of the child with the lowest penalty for `key`.
-fn lowest_penalty_child(columns: &GistColumns, node: Node<'_>, key: &[u8]) -> Option<u16> {
-    (0..node.len()).reduce(|best, slot| {
-        match has_lower_penalty(columns, node.key(slot), node.key(best), key) {
-            true => slot,
-            false => best,
-        }
-    })
+/// Whether a descent would still find this path. A leaf that is split or deleted changes its parent, if it has one.
+fn has_unchanged_inner_nodes(path: &[PathStep]) -> bool {
+    path.len() > 1 && path.windows(2).all(|pair| pair[0].pin.read().lsn().get() == pair[1].parent_lsn)
 }

@@ -61,10 +61,14 @@ pub fn build_gist_key<'v>(
     Ok(())
 }
 
-/// Returns a key's position on the space-filling curve of the first column's operator class, if it has one. NULL sorts
-/// last.
-pub fn gist_curve_position(columns: &GistColumns, key: &[u8]) -> Option<u64> {
-    Some(key_columns(key).next().flatten().map_or(u64::MAX, columns.first()?.space_filling_curve()?))
+/// Appends the positions of a key's leading columns on their operator classes' space-filling curves, up to the first
+/// class that has none. NULL sorts last.
+pub fn write_gist_curve_position(columns: &GistColumns, key: &[u8], out: &mut Vec<u8>) {
+    let with_curves = columns.iter().take_while(|class| class.has_space_filling_curve());
+    for (class, part) in with_curves.zip(key_columns(key)) {
+        out.push(u8::from(part.is_none()));
+        part.inspect(|part| class.write_curve_position(part, out));
+    }
 }
 
 fn push_column(part: Option<&[u8]>, out: &mut Vec<u8>) {
@@ -140,27 +144,38 @@ pub(super) fn union_of_keys<'k>(columns: &GistColumns, keys: impl Iterator<Item 
     out
 }
 
-/// Whether subtree key `a` gives a lower penalty than subtree key `b` for inserting the key `added`. The penalties are
+/// Returns the index of the first subtree key with the lowest penalty for inserting the key `added`. The penalties are
 /// compared column by column, in order.
-pub(super) fn has_lower_penalty(columns: &GistColumns, a: &[u8], b: &[u8], added: &[u8]) -> bool {
-    for ((class, added), (a, b)) in
-        columns.iter().zip(key_columns(added)).zip(key_columns(a).zip(key_columns(b)))
-    {
-        let penalty = |key: Option<&[u8]>| -> InsertPenalty {
-            match (key, added) {
-                (Some(key), Some(added)) => class.penalty(key, added),
+pub(super) fn index_of_lowest_penalty<'k>(
+    columns: &GistColumns,
+    keys: impl Iterator<Item = &'k [u8]>,
+    added: &[u8],
+) -> Option<usize> {
+    // For each column, the added value and the best key's penalty.
+    let mut lowest: Vec<(Option<&[u8]>, InsertPenalty)> =
+        key_columns(added).take(columns.len()).map(|part| (part, (0.0, 0.0))).collect();
+    let mut best = None;
+    for (at, key) in keys.enumerate() {
+        let mut is_better = best.is_none();
+        for ((class, (added, lowest)), part) in columns.iter().zip(&mut lowest).zip(key_columns(key)) {
+            let penalty = match (part, *added) {
+                (Some(part), Some(added)) => class.penalty(part, added),
                 (None, None) => (0.0, 0.0),
                 // Keep NULLs separate from other values.
                 _ => (f64::INFINITY, 0.0),
+            };
+            let order = penalty.0.total_cmp(&lowest.0).then(penalty.1.total_cmp(&lowest.1));
+            if !is_better && order.is_gt() {
+                break;
             }
-        };
-        let (a, b) = (penalty(a), penalty(b));
-        let order = a.0.total_cmp(&b.0).then(a.1.total_cmp(&b.1));
-        if order.is_ne() {
-            return order.is_lt();
+            is_better |= order.is_lt();
+            *lowest = penalty;
+        }
+        if is_better {
+            best = Some(at);
         }
     }
-    false
+    best
 }
 
 /// Splits keys into two groups by the first column in which they differ. Returns true for each key in the second group.

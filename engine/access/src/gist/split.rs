@@ -51,12 +51,14 @@ impl Gist {
     pub(super) fn insert_with_structure_lock(
         &self,
         columns: &GistColumns,
-        key: &[u8],
-        item: &[u8],
-        spare_bytes: usize,
+        path: &[PathStep],
+        entry: NewEntry<'_>,
     ) -> PgResult<()> {
+        if path.len() > MAX_LEVELS {
+            return Err(PgError::index_corrupted("an index has too many levels"));
+        }
         let mut blocks: Vec<(BlockNo, PinnedPage)> = Vec::new();
-        let done = self.insert_with_block_allocation(columns, (key, item, spare_bytes), &mut blocks);
+        let done = self.insert_with_block_allocation(columns, path, entry, &mut blocks);
         let used = *done.as_ref().unwrap_or(&0);
         for (at, (block, _)) in blocks.iter().enumerate() {
             if at < used {
@@ -72,11 +74,12 @@ impl Gist {
     fn insert_with_block_allocation(
         &self,
         columns: &GistColumns,
+        path: &[PathStep],
         entry: NewEntry<'_>,
         blocks: &mut Vec<(BlockNo, PinnedPage)>,
     ) -> PgResult<usize> {
         loop {
-            let needed = self.try_insert_with_blocks(columns, entry, blocks)?;
+            let needed = self.try_insert_with_blocks(columns, path, entry, blocks)?;
             if needed <= blocks.len() {
                 return Ok(needed);
             }
@@ -91,22 +94,16 @@ impl Gist {
     fn try_insert_with_blocks(
         &self,
         columns: &GistColumns,
+        path: &[PathStep],
         entry: NewEntry<'_>,
         blocks: &[(BlockNo, PinnedPage)],
     ) -> PgResult<usize> {
-        let damaged = |what: &str| PgError::index_corrupted(format!("an index {what}"));
-        // The structure lock prevents concurrent changes to inner nodes.
-        let path = self.descend(columns, entry.0)?;
-        let path = path.ok_or_else(|| damaged("leads to a node that is not in it"))?;
-        if path.len() > MAX_LEVELS {
-            return Err(damaged("has too many levels"));
-        }
         let pages = 2 * path.len() + 1;
         let mut mtr = self.pool().begin_mtr(pages, pages * 2 * PAGE_BYTES)?;
         // Latch children before parents, as everywhere else.
         let latched: Vec<LatchHandle> = path.iter().rev().map(|step| mtr.latch(&step.pin)).collect();
         let numbers: Vec<BlockNo> = blocks.iter().map(|(block, _)| *block).collect();
-        let changes = plan_changes(columns, &mtr, &latched, &path, entry, &numbers)?;
+        let changes = plan_changes(columns, &mtr, &latched, path, entry, &numbers)?;
         let needed = changes.iter().map(NodeChange::new_block_count).sum();
         if needed > blocks.len() {
             return Ok(needed);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use redoubt_buffer::{AccessHint, BlockNo};
 use redoubt_error::PgResult;
-use redoubt_page::{Page, PageId};
+use redoubt_page::{Lsn, Page, PageId};
 use redoubt_txn::{Horizon, Snapshot, StatusPageMissing, Txn, VisibilityCache, XidState, XidVisibility};
 
 use crate::heap::Heap;
@@ -59,6 +59,10 @@ pub struct RowVersionScan<'a> {
     versions: Vec<Vec<u8>>,
     version_slots: Vec<PossiblyVisibleVersion>,
     filter: VersionFilter,
+    /// Whether each column is detoasted. `None` stands for all.
+    detoasted_columns: Option<Vec<bool>>,
+    /// Pages that have not changed after this LSN are skipped.
+    unchanged_since: Option<Lsn>,
 }
 
 /// Selects which of the possibly visible versions are returned.
@@ -88,6 +92,8 @@ impl<'a> RowVersionScan<'a> {
             versions,
             version_slots: Vec::new(),
             filter,
+            detoasted_columns: None,
+            unchanged_since: None,
         }
     }
 
@@ -110,6 +116,16 @@ impl<'a> RowVersionScan<'a> {
         }
     }
 
+    /// Restricts the scan to the pages that have changed after `lsn`.
+    pub fn with_pages_changed_after(self, lsn: Lsn) -> Self {
+        RowVersionScan { unchanged_since: Some(lsn), ..self }
+    }
+
+    /// Detoasts only the columns that `wanted` marks. The caller must not decode the others.
+    pub fn with_detoasted_columns(self, wanted: Vec<bool>) -> Self {
+        RowVersionScan { detoasted_columns: Some(wanted), ..self }
+    }
+
     /// Returns the next row, in the physical order of the roots.
     ///
     /// # Errors
@@ -127,6 +143,9 @@ impl<'a> RowVersionScan<'a> {
                     AccessHint::Once,
                 );
                 self.load_block(self.current_block, AccessHint::Once)?;
+                if self.unchanged_since.is_some_and(|lsn| self.page.lsn() <= lsn) {
+                    self.next_slot = u16::MAX;
+                }
                 continue;
             }
             let root = self.next_slot;
@@ -179,19 +198,35 @@ impl<'a> RowVersionScan<'a> {
         if !is_root {
             return Ok(None);
         }
-        let mut found = self.heap.retry_with_status_pages(|| match &self.filter {
-            VersionFilter::All => possibly_visible_versions(&self.page, root, self.txn, &self.horizon),
-            VersionFilter::VisibleTo(snapshot) => versions_up_to_snapshot(&self.page, root, snapshot, None),
-            VersionFilter::CreatedBefore(snapshot) => {
-                versions_up_to_snapshot(&self.page, root, snapshot, Some(&self.horizon))
+        let (page, found) = (&self.page, &mut self.version_slots);
+        self.heap.retry_with_status_pages(|| {
+            found.clear();
+            match &self.filter {
+                VersionFilter::All => {
+                    add_possibly_visible_versions(page, root, self.txn, &self.horizon, found)
+                }
+                VersionFilter::VisibleTo(snapshot) => {
+                    add_versions_up_to_snapshot(page, root, snapshot, None, found)
+                }
+                VersionFilter::CreatedBefore(snapshot) => {
+                    add_versions_up_to_snapshot(page, root, snapshot, Some(&self.horizon), found)
+                }
             }
         })?;
+        let is_wanted = |column: usize| {
+            self.detoasted_columns.as_ref().is_none_or(|wanted| wanted.get(column) == Some(&true))
+        };
         self.versions.resize_with(found.len(), Vec::new);
         let mut at = 0;
         while let Some(version) = found.get(at) {
             let Item::Tuple(tuple) = item(&self.page, version.slot) else { unreachable!("it was one") };
             tuple.bytes().clone_into(&mut self.versions[at]);
-            match self.heap.detoast_row(&mut self.versions[at]) {
+            let row = &mut self.versions[at];
+            let detoasted = match tuple.has_flag(mask::HAS_EXTERNAL) {
+                true => self.heap.detoast_columns(row, &is_wanted).map(|plain| *row = plain),
+                false => Ok(()),
+            };
+            match detoasted {
                 Ok(()) => at += 1,
                 // A new writer's horizon starts lower than the last one's, which may have vacuumed the TOAST storage
                 // but not yet the rows. No snapshot sees such a version.
@@ -209,20 +244,20 @@ impl<'a> RowVersionScan<'a> {
                 Err(error) => return Err(error),
             }
         }
-        self.version_slots = found;
-        Ok(self.version_slots.last().map(|newest| newest.is_live))
+        Ok(found.last().map(|newest| newest.is_live))
     }
 }
 
-/// Returns the version of a HOT chain that is visible to `snapshot`. With a `horizon`, it is preceded by the earlier
+/// Appends the version of a HOT chain that is visible to `snapshot`. With a `horizon`, it is preceded by the earlier
 /// versions that some snapshot may still see.
-fn versions_up_to_snapshot(
+fn add_versions_up_to_snapshot(
     page: &Page,
     root: u16,
     snapshot: &Snapshot,
     horizon: Option<&Horizon>,
-) -> Result<Vec<PossiblyVisibleVersion>, StatusPageMissing> {
-    let (mut found, mut cache) = (Vec::new(), VisibilityCache::default());
+    found: &mut Vec<PossiblyVisibleVersion>,
+) -> Result<(), StatusPageMissing> {
+    let mut cache = VisibilityCache::default();
     for (slot, tuple) in HotChain::new(page, root) {
         if snapshot.is_visible(&tuple.mvcc_header(), &mut cache)? {
             found.push(PossiblyVisibleVersion { slot, is_live: true });
@@ -235,23 +270,23 @@ fn versions_up_to_snapshot(
             found.push(PossiblyVisibleVersion { slot, is_live: false });
         }
     }
-    Ok(found)
+    Ok(())
 }
 
-/// Returns the versions of a HOT chain that some snapshot may see.
-fn possibly_visible_versions(
+/// Appends the versions of a HOT chain that some snapshot may see.
+fn add_possibly_visible_versions(
     page: &Page,
     root: u16,
     txn: &Txn,
     horizon: &Horizon,
-) -> Result<Vec<PossiblyVisibleVersion>, StatusPageMissing> {
-    let mut found = Vec::with_capacity(1);
+    found: &mut Vec<PossiblyVisibleVersion>,
+) -> Result<(), StatusPageMissing> {
     for (slot, tuple) in HotChain::new(page, root) {
         if !is_dead(tuple, horizon)? && !is_xmin_aborted(tuple, txn)? {
             found.push(PossiblyVisibleVersion { slot, is_live: is_live(tuple, txn)? });
         }
     }
-    Ok(found)
+    Ok(())
 }
 
 /// Whether the transaction that inserted the version has aborted.

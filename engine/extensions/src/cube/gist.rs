@@ -77,8 +77,10 @@ impl GistClass for CubeGistClass {
     /// Computes the GiST insertion penalty from side lengths rather than volume, because a volume is 0 if one dimension
     /// is flat and overflows if there are many dimensions.
     fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
-        let (key, added) = (decode_key(key).1, decode_key(added).1);
-        key.zip_sides(&added).fold((0.0, 0.0), |(growth, size), (key, added)| {
+        let [key, added] = [key, added].map(|key| Cube::sides_from_bytes(key.get(1..).unwrap_or_default()));
+        let dimensions = key.len().max(added.len());
+        let [key, added] = [key, added].map(|sides| sides.chain(std::iter::repeat(Default::default())));
+        key.zip(added).take(dimensions).fold((0.0, 0.0), |(growth, size), (key, added)| {
             (
                 growth + (key.0 - added.0).max(0.0) + (added.1 - key.1).max(0.0),
                 size + (key.1 - key.0).max(0.0),

@@ -100,8 +100,12 @@ impl Cube {
 
     /// Decodes a cube from sides that were encoded by [`Side::to_bytes`].
     pub(super) fn from_bytes(bytes: &[u8]) -> Cube {
+        Cube(Cube::sides_from_bytes(bytes).collect())
+    }
+
+    pub(super) fn sides_from_bytes(bytes: &[u8]) -> impl ExactSizeIterator<Item = DimensionExtent> {
         let sides = bytes.as_chunks().0.as_chunks().0.iter();
-        Cube(sides.map(|[a, b]| DimensionExtent(f64::from_le_bytes(*a), f64::from_le_bytes(*b))).collect())
+        sides.map(|[a, b]| DimensionExtent(f64::from_le_bytes(*a), f64::from_le_bytes(*b)))
     }
 
     pub(super) fn corners(&self) -> [Vec<f64>; 2] {

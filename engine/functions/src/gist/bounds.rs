@@ -6,6 +6,7 @@
 
 use super::signature_bounds::SignatureBoundsClass;
 use super::terms::GinKeyOperatorClass;
+use crate::key::leading_u64;
 use crate::{Datum, Env, GistClass, InsertPenalty};
 use redoubt_error::PgResult;
 
@@ -100,6 +101,14 @@ impl GistClass for InetOps {
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         TEXT_OPS.pick_split(keys)
     }
+
+    fn has_space_filling_curve(&self) -> bool {
+        true
+    }
+
+    fn write_curve_position(&self, key: &[u8], out: &mut Vec<u8>) {
+        TEXT_OPS.write_curve_position(key, out);
+    }
 }
 
 impl GistClass for ByteBoundsGistClass {
@@ -175,6 +184,16 @@ impl GistClass for ByteBoundsGistClass {
         order[middle..].iter().for_each(|at| second[*at] = true);
         second
     }
+
+    fn has_space_filling_curve(&self) -> bool {
+        true
+    }
+
+    /// Appends the lower bound, and a zero that puts it before its extensions whatever the next column holds.
+    fn write_curve_position(&self, key: &[u8], out: &mut Vec<u8>) {
+        out.extend_from_slice(decode_bounds(key).0);
+        out.push(0);
+    }
 }
 
 fn truncate_bound(bytes: &[u8]) -> &[u8] {
@@ -196,6 +215,8 @@ fn byte_string_distance(from: &[u8], to: &[u8]) -> f64 {
     if to <= from {
         return 0.0;
     }
-    let digit = |bytes: &[u8], at: usize| f64::from(bytes.get(at).copied().unwrap_or(0));
-    (0..from.len().max(to.len())).rfold(0.0, |sum, at| (sum + digit(to, at) - digit(from, at)) / 256.0)
+    let shared = from.iter().zip(to).take_while(|(a, b)| a == b).count();
+    // Eight further digits are as many as the result can hold.
+    let apart = leading_u64(&to[shared..]).saturating_sub(leading_u64(&from[shared..])).max(1);
+    apart as f64 * 256_f64.powi(-8 - shared as i32)
 }

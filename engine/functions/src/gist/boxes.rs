@@ -8,7 +8,7 @@ use crate::compare::cmp_float;
 use crate::geometry::points::EPSILON;
 use crate::geometry::shapes::geometry_from_datum;
 use crate::geometry::{Geometry, Point};
-use crate::gist::{GistClass, InsertPenalty};
+use crate::gist::{GistClass, InsertPenalty, curve};
 use redoubt_error::PgResult;
 use std::cmp::Ordering;
 
@@ -171,6 +171,18 @@ impl GistClass for BoxGistClass {
         let both = key.union_with(BoundingBox::read(added));
         let more = |after: f64, before: f64| if after == before { 0.0 } else { after - before };
         (more(both.area(), key.area()), more(both.half_perimeter(), key.half_perimeter()))
+    }
+
+    fn has_space_filling_curve(&self) -> bool {
+        true
+    }
+
+    /// Orders by the magnitude of the size, so that a few large boxes do not widen every leaf, and then by the center.
+    fn write_curve_position(&self, key: &[u8], out: &mut Vec<u8>) {
+        let extent = BoundingBox::read(key);
+        // The upper eight bits of the exponent change with each factor of 256.
+        out.push((extent.half_perimeter().to_bits() >> 55) as u8);
+        curve::write_planar_position([X_AXIS, Y_AXIS].map(|axis| extent.center(axis)), out);
     }
 
     /// Splits at the median of the centers, along the axis on which the two halves overlap least.

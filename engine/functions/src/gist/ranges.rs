@@ -7,6 +7,7 @@
 use crate::Datum;
 use crate::collation::ValueOrder;
 use crate::gist::{GistClass, InsertPenalty};
+use crate::key::leading_u128;
 use crate::range::{PositionInTypeOrder, encode_position};
 use redoubt_error::PgResult;
 
@@ -89,22 +90,16 @@ impl<'k> RangeKey<'k> {
         }
     }
 
-    /// Returns the distance between the endpoints.
-    fn width(self) -> f64 {
-        endpoint_distance(self.lower, self.upper)
+    fn endpoints_as_numbers(self) -> [u128; 2] {
+        [leading_u128(self.lower), leading_u128(self.upper)]
     }
 }
 
-/// Returns the first 16 bytes of an endpoint as a number.
-fn endpoint_as_number(end: &[u8]) -> u128 {
-    let mut bytes = [0; 16];
-    let len = end.len().min(bytes.len());
-    bytes[..len].copy_from_slice(&end[..len]);
-    u128::from_be_bytes(bytes)
-}
-
-fn endpoint_distance(from: &[u8], to: &[u8]) -> f64 {
-    endpoint_as_number(to).saturating_sub(endpoint_as_number(from)) as f64
+/// Returns how much greater one endpoint's number is than another's, or 0.
+fn distance(from: u128, to: u128) -> f64 {
+    let apart = to.saturating_sub(from);
+    // Converting the halves is several times faster than converting the whole.
+    (apart >> 64) as u64 as f64 * (1_u128 << 64) as f64 + apart as u64 as f64
 }
 
 /// Returns an encoded range endpoint without its last byte. That byte only says whether the endpoint lies just before
@@ -198,9 +193,9 @@ impl GistClass for RangeGistClass {
         let (key, added) = (RangeKey::read(key), RangeKey::read(added));
         match (key.has_flag(FLAG_HAS_NON_EMPTY), added.has_flag(FLAG_HAS_NON_EMPTY)) {
             (true, true) => {
-                let grown =
-                    endpoint_distance(added.lower, key.lower) + endpoint_distance(key.upper, added.upper);
-                (grown, key.width())
+                let [lower, upper] = key.endpoints_as_numbers();
+                let [added_lower, added_upper] = added.endpoints_as_numbers();
+                (distance(added_lower, lower) + distance(upper, added_upper), distance(lower, upper))
             }
             (false, true) => (f64::MAX, 0.0),
             (true, false) => (if key.has_flag(FLAG_HAS_EMPTY) { 1.0 } else { 2.0 }, 0.0),
@@ -208,17 +203,28 @@ impl GistClass for RangeGistClass {
         }
     }
 
+    fn has_space_filling_curve(&self) -> bool {
+        true
+    }
+
+    /// Orders by the magnitude of the width, in steps of 256, so that a few long or unbounded ranges do not widen every
+    /// leaf. Ranges of one magnitude are in the order of their endpoints.
+    fn write_curve_position(&self, key: &[u8], out: &mut Vec<u8>) {
+        let key = RangeKey::read(key);
+        let [lower, upper] = key.endpoints_as_numbers();
+        out.push((upper.saturating_sub(lower).leading_zeros() / 8) as u8);
+        out.extend_from_slice(key.lower);
+        out.extend_from_slice(key.upper);
+    }
+
     /// Splits at the median of the ranges' centers. Empty ranges sort first.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let center = |key: &[u8]| {
             let hull = RangeKey::read(key);
-            (
-                hull.has_flag(FLAG_HAS_NON_EMPTY),
-                endpoint_as_number(hull.lower) / 2 + endpoint_as_number(hull.upper) / 2,
-            )
+            (hull.has_flag(FLAG_HAS_NON_EMPTY), leading_u128(hull.lower) / 2 + leading_u128(hull.upper) / 2)
         };
         let mut order: Vec<usize> = (0..keys.len()).collect();
-        order.sort_by_key(|&at| center(keys[at]));
+        order.sort_by_cached_key(|&at| center(keys[at]));
         let mut is_second = vec![false; keys.len()];
         order[keys.len() / 2..].iter().for_each(|&at| is_second[at] = true);
         is_second

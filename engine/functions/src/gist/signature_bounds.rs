@@ -88,4 +88,12 @@ impl GistClass for SignatureBoundsClass {
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         self.bounds.pick_split(&Vec::from_iter(keys.iter().map(|key| self.split_key(key).1)))
     }
+
+    fn has_space_filling_curve(&self) -> bool {
+        true
+    }
+
+    fn write_curve_position(&self, key: &[u8], out: &mut Vec<u8>) {
+        self.bounds.write_curve_position(self.split_key(key).1, out);
+    }
 }

@@ -132,3 +132,9 @@ pub fn leading_u64(bytes: &[u8]) -> u64 {
     let byte = |at: usize| bytes.get(at).map_or(0, |byte| u64::from(*byte));
     byte(0) << 56 | byte(1) << 48 | byte(2) << 40
 }
+
+/// Like [`leading_u64`], for the first 16 bytes.
+#[inline]
+pub fn leading_u128(bytes: &[u8]) -> u128 {
+    u128::from(leading_u64(bytes)) << 64 | u128::from(bytes.get(8..).map_or(0, leading_u64))
+}

@@ -5,12 +5,12 @@
 use super::extent::{Extent, greatest_axis, partition_at_median};
 use super::operators::{BOX_OPERATORS, OVERLAPS_STRATEGY, could_any_box_inside_match, evaluate_box_operator};
 use super::spheroid::Spheroid;
-use crate::stored::{StoredGeometry, hilbert_distance};
+use crate::stored::StoredGeometry;
 use redoubt_catalog::{BRIN, GIST, SPGIST};
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{ExtensionSymbol, FromDatum};
-use redoubt_functions::{Datum, Env, GistClass, InsertPenalty, Oid, SpaceFillingCurveFn};
+use redoubt_functions::{Datum, Env, GistClass, InsertPenalty, Oid, curve};
 
 const DISTANCE_STRATEGY: i16 = 13;
 const BOX_DISTANCE_STRATEGY: i16 = 14;
@@ -154,36 +154,29 @@ impl<const N: usize> GistClass for RTreeClass<N> {
             }
     }
 
-    fn space_filling_curve(&self) -> Option<SpaceFillingCurveFn> {
-        Some(if self.is_geography { spherical_space_filling_position } else { planar_space_filling_position })
+    fn has_space_filling_curve(&self) -> bool {
+        true
+    }
+
+    fn write_curve_position(&self, key: &[u8], out: &mut Vec<u8>) {
+        if self.is_geography { write_spherical_position(key, out) } else { write_planar_position(key, out) }
     }
 }
 
-/// Returns a key's position on a space-filling curve. The extent of the data is not known in advance, so the plane is
-/// divided into nested squares, each 16 times as wide as the previous one and each with its own curve. A curve over the
-/// raw floating-point bits would produce long, thin nodes near the axes.
-fn planar_space_filling_position(key: &[u8]) -> u64 {
+/// Appends a geometry key's position on a space-filling curve. Empty values come last.
+fn write_planar_position(key: &[u8], out: &mut Vec<u8>) {
     let extent = Extent::<2>::read(key);
-    let [x, y] = extent.center();
-    let square = (x.abs().max(y.abs()) as f32).to_bits() >> 25;
-    let half_width = 2_f64.powi(4 * square as i32 - 123);
-    if extent.is_empty() { u64::MAX } else { hilbert_position(square, [x / half_width, y / half_width]) }
+    if extent.is_empty() { out.push(u8::MAX) } else { curve::write_planar_position(extent.center(), out) }
 }
 
-/// Returns a geography key's position on a space-filling curve. There is one curve for each face of the cube around the
+/// Appends a geography key's position on a space-filling curve. There is one curve for each face of the cube around the
 /// sphere.
-fn spherical_space_filling_position(key: &[u8]) -> u64 {
+fn write_spherical_position(key: &[u8], out: &mut Vec<u8>) {
     let center = Extent::<3>::read(key).center();
     let axis = greatest_axis(center);
-    hilbert_position(
-        axis as u32 + 3 * u32::from(center[axis] < 0.0),
+    curve::write_position_in_square(
+        axis as u8 + 3 * u8::from(center[axis] < 0.0),
         [1, 2].map(|next| center[(axis + next) % 3] / center[axis]),
-    )
-}
-
-/// Returns the Hilbert curve position of a point with ordinates between -1 and 1. The point lies in one of 64 squares,
-/// whose number `square` forms the top six bits of the result.
-fn hilbert_position(square: u32, at: [f64; 2]) -> u64 {
-    let [x, y] = at.map(|ordinate| ((ordinate + 1.0) * f64::from(1_u32 << 31)) as u32);
-    u64::from(square) << 58 | hilbert_distance(x, y) >> 6
+        out,
+    );
 }

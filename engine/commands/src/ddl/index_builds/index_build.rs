@@ -8,19 +8,20 @@ use super::build_entry::BuildEntry;
 use super::index_gaps::insert_missing_entries;
 use super::index_nearest::fill_vector_index;
 use super::index_postings::PostingListBuilder;
+use super::index_summaries::RangeSummarizer;
 use super::key_builder::IndexKeyBuilder;
 use super::progress::{IndexBuildCommand, PHASE_BUILDING, report_row_scanned, start_build_progress};
 use crate::maintenance::{maintenance_memory_bytes, maintenance_workers};
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, RowVersionScan,
-    Tid, TupleRef, VectorIndex, gist_curve_position,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, Heap, LongKey,
+    RowVersionScan, Tid, TupleRef, VectorIndex, write_gist_curve_position,
 };
+use redoubt_buffer::Lsn;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, ExternalSort, OpenTable, SessionInterface, find_conflicting_row};
 use redoubt_functions::Oid;
-use redoubt_functions::brin::BrinLayout;
 use redoubt_plan::metadata::{IndexForm, IndexInfo, PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogReader, PlanCatalog};
 use redoubt_statement::scope::StatementScope;
@@ -60,33 +61,63 @@ pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResu
 
 /// Adds entries to an index that may already have some. `fill` selects which entries to add. See [`build_index`].
 pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: IndexFillMode) -> PgResult<()> {
+    run_build_pass(tx, table, index, fill, BuildPass::Only)
+}
+
+/// Like [`fill_index`], for one of several passes over the table.
+pub(crate) fn run_build_pass(
+    tx: Transaction<'_>,
+    table: Oid,
+    index: Oid,
+    fill: IndexFillMode,
+    pass: BuildPass,
+) -> PgResult<()> {
     tx.run_as_table_owner(table, || {
-        redoubt_buffer::run_blocking(|| add_index_entries(tx, table, index, fill))
+        redoubt_buffer::run_blocking(|| add_index_entries(tx, table, index, fill, pass))
     })
 }
 
-fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: IndexFillMode) -> PgResult<()> {
+fn rows_to_index<'t>(
+    tx: Transaction<'t>,
+    heap: &Arc<Heap>,
+    fill: IndexFillMode,
+    pass: BuildPass,
+) -> PgResult<RowVersionScan<'t>> {
+    let (heap, txn) = (heap.clone(), tx.txn());
+    let rows = match fill {
+        IndexFillMode::AllEntries => RowVersionScan::new(heap, txn),
+        IndexFillMode::MissingEntriesForNewSnapshot => {
+            RowVersionScan::visible_to_snapshot(heap, txn, txn.latest_snapshot()?)
+        }
+        IndexFillMode::MissingEntriesForAllSnapshots => {
+            RowVersionScan::created_before_snapshot(heap, txn, txn.latest_snapshot()?)
+        }
+    };
+    Ok(match pass {
+        BuildPass::Only | BuildPass::First => rows,
+        BuildPass::Second { settled_lsn } => rows.with_pages_changed_after(settled_lsn),
+    })
+}
+
+fn add_index_entries(
+    tx: Transaction<'_>,
+    table: Oid,
+    index: Oid,
+    fill: IndexFillMode,
+    pass: BuildPass,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let heap = scope.open(table)?.heap;
     let _shown = start_build_progress(tx, IndexBuildCommand::Create, table, index);
     tx.session_info.backend.progress.set(ProgressParam::INDEX_PHASE, PHASE_BUILDING);
     tx.session_info.backend.progress.set(ProgressParam::INDEX_BLOCKS_TOTAL, heap.nblocks());
-    let rows = match fill {
-        IndexFillMode::AllEntries => RowVersionScan::new(heap.clone(), tx.txn()),
-        IndexFillMode::MissingEntriesForNewSnapshot => {
-            RowVersionScan::visible_to_snapshot(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?)
-        }
-        IndexFillMode::MissingEntriesForAllSnapshots => {
-            RowVersionScan::created_before_snapshot(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?)
-        }
-    };
+    let rows = rows_to_index(tx, &heap, fill, pass)?;
+    let fill = if matches!(pass, BuildPass::First) { IndexFillMode::AllEntries } else { fill };
     let catalog_index = scope.catalog().index_by_oid(index)?;
     let catalog_index = catalog_index.ok_or_else(|| PgError::internal("the new index has gone"))?;
-    let option = |name: &str| {
-        catalog_index.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
-    };
-    let fillfactor = option("fillfactor").and_then(|text| text.parse().ok());
+    let fillfactor =
+        catalog_index.options.iter().find_map(|option| option.strip_prefix("fillfactor=")?.parse().ok());
     with_sorted_keys(&scope, &relation, index, rows, Some(fill), |ctx, keys| {
         let (pages, entries) = match &keys.index_info.clone().form {
             IndexForm::Gist(columns) => {
@@ -97,7 +128,7 @@ fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: IndexFil
             &IndexForm::Vector { method, class, .. } => {
                 let tree = scope.engine().btree(catalog_index.node)?;
                 let index = VectorIndex::new(tree.clone(), method, class, maintenance_memory_bytes(tx));
-                let entries = fill_vector_index(tx, index, method, fill, keys)?;
+                let entries = fill_vector_index(tx, index, method, (fill, pass), keys)?;
                 (tree.nblocks(), entries)
             }
             IndexForm::Brin(layout) => {
@@ -129,6 +160,12 @@ fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: IndexFil
             let rows = RowVersionScan::new(table.heap.clone(), tx.txn());
             check_exclusion(ctx, &table, rows, &mut keys.key_builder)?;
         }
+        if keys.scan_stats.has_broken_hot_chain {
+            Ddl::new(scope.store(), &scope.search_path).change_index(index, |row| row.indcheckxmin = true)?;
+        }
+        if matches!(pass, BuildPass::Second { .. }) {
+            return Ok(());
+        }
         update_build_statistics(&scope, (table, heap.nblocks()), (index, pages, entries), &keys.scan_stats)
     })
 }
@@ -153,7 +190,7 @@ pub(crate) fn with_sorted_keys<R>(
     let index_facts =
         wanted.ok_or_else(|| PgError::internal(format!("table {} has no index {index}", relation.oid)))?;
     if fill.is_none()
-        && matches!(&index_facts.form, IndexForm::Gist(columns) if columns[0].space_filling_curve().is_none())
+        && matches!(&index_facts.form, IndexForm::Gist(columns) if !columns[0].has_space_filling_curve())
     {
         return Err(PgError::unsupported("CLUSTER by a GiST index"));
     }
@@ -173,6 +210,7 @@ pub(crate) fn with_sorted_keys<R>(
         entries
             .set_run_sorter(Box::new(move |run: &mut [BuildEntry]| workers.sort(run, BuildEntry::compare)));
     }
+    let rows = rows.with_detoasted_columns(key_builder.needed_columns.clone());
     let scan_stats = collect_index_keys(scope, &ctx, rows, fill, &mut key_builder, &mut entries)?;
     if fill.is_some() {
         entries.finish(&mut BuildEntry::try_compare)?;
@@ -193,13 +231,17 @@ fn fill_gist(
     // In a concurrent build, the writers visible to the snapshot have inserted their entries by now. Collect those, so
     // that they are skipped.
     let mut search = GistSearch::new(tree.clone(), columns.clone(), Vec::new());
-    let mut entered = std::iter::from_fn(|| search.next_tid().transpose()).collect::<PgResult<Vec<_>>>()?;
+    let mut entered = Vec::new();
+    if keys.scan_stats.has_rows {
+        entered = std::iter::from_fn(|| search.next_tid().transpose()).collect::<PgResult<Vec<_>>>()?;
+    }
     entered.sort_unstable();
     let spare = PAGE_BYTES * usize::from(100 - fillfactor.unwrap_or(GIST_FILLFACTOR).clamp(10, 100)) / 100;
     let mut entries = 0_u64;
-    let has_curve = columns[0].space_filling_curve().is_some();
+    let has_curve = columns[0].has_space_filling_curve();
+    let is_sorted = columns.iter().all(|class| class.has_space_filling_curve());
     let mut builder =
-        (has_curve && fill == IndexFillMode::AllEntries).then(|| GistBuilder::new(tree, columns, spare));
+        (is_sorted && fill == IndexFillMode::AllEntries).then(|| GistBuilder::new(tree, columns, spare));
     while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {
         match &mut builder {
             Some(builder) => builder.add(pair.payload(), pair.tid)?,
@@ -261,9 +303,16 @@ fn duplicate_key_error(
     let mut tell = || {
         let table = scope.open(relation.oid)?;
         let mut buf = FetchBuf::default();
-        table.heap.fetch_from_index(tid, &scope.tx.txn().latest_snapshot()?, &mut buf)?;
-        let text = keys.key_builder.format_key(ctx, buf.tuple())?;
-        Ok(unique_violation_error(&keys.index_info.name, &text).table(&*table.schema, &*relation.name))
+        let detail = match table.heap.fetch_from_index(tid, &scope.tx.txn().latest_snapshot()?, &mut buf)? {
+            Some(_) => format!("Key {} is duplicated.", keys.key_builder.format_key(ctx, buf.tuple())?),
+            // The row has been deleted since a concurrent build saw it.
+            None => "Duplicate keys exist.".into(),
+        };
+        let index = &*keys.index_info.name;
+        Ok(PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
+            .detail(detail)
+            .constraint(index)
+            .table(&*table.schema, &*relation.name))
     };
     let told: PgResult<PgError> = tell();
     told.unwrap_or_else(|error| error)
@@ -277,9 +326,6 @@ fn update_build_statistics(
     counted: &BuildScanStats,
 ) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.search_path);
-    if counted.has_broken_hot_chain {
-        ddl.change_index(index, |row| row.indcheckxmin = true)?;
-    }
     ddl.change_relation(index, |row| {
         row.relpages = index_pages as i32;
         row.reltuples = entries as f32;
@@ -301,14 +347,13 @@ fn collect_index_keys(
     maker: &mut IndexKeyBuilder,
     keys: &mut ExternalSort<BuildEntry>,
 ) -> PgResult<BuildScanStats> {
-    let (tx, mut counted) = (scope.tx, BuildScanStats { live_rows: 0, has_broken_hot_chain: false });
+    let (tx, mut counted) = (scope.tx, BuildScanStats::default());
     let (mut seen, progress) = (0_u64, &tx.session_info.backend.progress);
-    // For a BRIN index: the summary of the block range being read.
-    let mut range: Option<BuildEntry> = None;
+    let mut range = RangeSummarizer::default();
     let mut postings = posting_list_builder(tx, &maker.index);
     let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(row) = rows.next_row()? {
-        if seen == 0 {
+        if !std::mem::replace(&mut counted.has_rows, true) {
             scope.check_may_evaluate(redoubt_statement::privileges::index_expressions(&maker.index))?;
         }
         seen += 1;
@@ -339,17 +384,17 @@ fn collect_index_keys(
         }
         let Some(has_null) = made else { continue };
         match &maker.index.form {
-            IndexForm::Brin(layout) => {
-                add_to_brin_range(layout, &mut range, row.hot_chain_root, &mut newest, keys)?;
-            }
+            IndexForm::Brin(layout) => range.add(layout, row.hot_chain_root, &newest, keys)?,
             _ => {
                 progress.add(ProgressParam::INDEX_TUPLES_TOTAL, 1);
                 if let IndexForm::Gist(columns) = &maker.index.form
-                    && let Some(position) = gist_curve_position(columns, &newest)
+                    && columns[0].has_space_filling_curve()
                 {
                     // Sort by position on the curve: make that the key, and move the whole entry to the payload.
-                    payload.splice(..0, newest.drain(..));
-                    newest.extend(position.to_be_bytes());
+                    newest.extend_from_slice(&payload);
+                    std::mem::swap(&mut newest, &mut payload);
+                    newest.clear();
+                    write_gist_curve_position(columns, &payload, &mut newest);
                 }
                 let pair = BuildEntry::new(&newest, &payload, row.hot_chain_root, (row.is_live, has_null));
                 pair.add_to_sort(keys, fill == Some(IndexFillMode::AllEntries) && maker.index.is_ordered())?;
@@ -357,7 +402,7 @@ fn collect_index_keys(
         }
     }
     progress.add(ProgressParam::INDEX_TUPLES_TOTAL, postings.map_or(Ok(0), |mut rest| rest.flush(keys))?);
-    range.map(|last| keys.push(last, &mut BuildEntry::try_compare)).transpose()?;
+    range.flush(keys)?;
     Ok(counted)
 }
 
@@ -373,27 +418,6 @@ fn posting_list_builder(tx: Transaction<'_>, index: &IndexInfo) -> Option<Postin
     }
 }
 
-/// Merges the summary of the row at `tid` into `range`, the summary of the block range being read. If the row starts
-/// a new range, the finished one is added to `keys`.
-fn add_to_brin_range(
-    layout: &BrinLayout,
-    range: &mut Option<BuildEntry>,
-    tid: Tid,
-    summary: &mut Vec<u8>,
-    keys: &mut ExternalSort<BuildEntry>,
-) -> PgResult<()> {
-    let pages = layout.pages_per_range;
-    match range.take() {
-        Some(same) if same.tid.block / pages == tid.block / pages => {
-            *summary = layout.merge_summaries(same.payload(), summary, false)?
-        }
-        Some(ended) => keys.push(ended, &mut BuildEntry::try_compare)?,
-        None => {}
-    }
-    *range = Some(BuildEntry::new(&[], summary, tid, (true, false)));
-    Ok(())
-}
-
 /// Which entries an index build has to add.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IndexFillMode {
@@ -406,7 +430,22 @@ pub(crate) enum IndexFillMode {
     MissingEntriesForAllSnapshots,
 }
 
+/// Which pass over the table a build makes.
+#[derive(Clone, Copy)]
+pub(crate) enum BuildPass {
+    Only,
+    /// The first pass of a concurrent build. The index is empty, and writers do not insert entries yet.
+    First,
+    /// The second pass, after writers have begun to. All transactions that changed the table up to `settled_lsn` ended
+    /// before the first pass, which has therefore seen the pages that have not changed since.
+    Second {
+        settled_lsn: Lsn,
+    },
+}
+
+#[derive(Default)]
 struct BuildScanStats {
+    has_rows: bool,
     /// The number of live rows.
     live_rows: u64,
     /// Whether the row versions in some HOT chain have different index keys.
@@ -450,13 +489,6 @@ fn check_exclusion(
             .constraint(&*index.name));
     }
     Ok(())
-}
-
-/// Builds the `23505` error for a duplicate key. The caller adds the table's name.
-fn unique_violation_error(index: &str, key: &str) -> PgError {
-    PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
-        .detail(format!("Key {key} is duplicated."))
-        .constraint(index)
 }
 
 /// Detects two live rows with the same key in a sorted stream of entries.

@@ -1,7 +1,7 @@
 //! Builds and vacuums HNSW and IVFFlat indexes.
 
 use super::build_entry::BuildEntry;
-use super::index_build::{IndexFillMode, SortedIndexEntries, report_entry_added};
+use super::index_build::{BuildPass, IndexFillMode, SortedIndexEntries, report_entry_added};
 use crate::maintenance::maintenance_workers;
 use redoubt_access::{GraphBuilder, VectorIndex};
 use redoubt_analyze::query::ColumnType;
@@ -50,7 +50,7 @@ pub(crate) fn fill_vector_index(
     tx: Transaction<'_>,
     mut index: VectorIndex,
     method: VectorIndexMethod,
-    fill: IndexFillMode,
+    (fill, pass): (IndexFillMode, BuildPass),
     keys: &mut SortedIndexEntries,
 ) -> PgResult<u64> {
     let mut entries = 0_u64;
@@ -72,6 +72,7 @@ pub(crate) fn fill_vector_index(
             graph.finish(maintenance_workers(tx))?;
         }
         VectorIndexMethod::Hnsw { .. } => {}
+        VectorIndexMethod::IvfFlat { .. } if matches!(pass, BuildPass::Second { .. }) => {}
         VectorIndexMethod::IvfFlat { lists } => {
             let next = || {
                 Some(
@@ -101,7 +102,9 @@ pub(crate) fn vacuum_hnsw_graphs(tx: Transaction<'_>, table: Oid, memory_bytes: 
             .indexes(table)
     })?;
     for facts in indexes {
-        if let IndexForm::Vector { method, class, .. } = facts.form {
+        if let IndexForm::Vector { method, class, .. } = facts.form
+            && facts.ready
+        {
             let tree = tx.session_info.shared.engine.btree(RelNode(facts.file_number))?;
             redoubt_buffer::run_blocking(|| {
                 VectorIndex::new(tree, method, class, memory_bytes).remove_unused_nodes()

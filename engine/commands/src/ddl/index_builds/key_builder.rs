@@ -1,6 +1,6 @@
 //! Computes an index's keys and payloads from table rows.
 
-use redoubt_access::{TupleRef, deform};
+use redoubt_access::{TupleRef, deform_needed_columns};
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{properties, visit};
 use redoubt_catalog::Relation;
@@ -17,8 +17,8 @@ pub(crate) struct IndexKeyBuilder {
     pub(super) table_oid: Oid,
     pub(super) index: Arc<IndexInfo>,
     desc: TupleDesc,
-    /// The number of leading table columns to deform; the later ones are not needed.
-    deformed_column_count: usize,
+    /// Whether the index reads each column of the table. The list ends with the last such column.
+    pub(super) needed_columns: Vec<bool>,
     predicate: Option<RowEvaluator>,
     /// Evaluates the expression columns. It is separate from the predicate because it may fail for rows that the
     /// predicate excludes.
@@ -38,15 +38,13 @@ impl IndexKeyBuilder {
                 .then(|| compile_row_program(exprs, &table.desc, planner).map(RowEvaluator::new))
         });
         let (expression_evaluator, predicate) = (evaluator.transpose()?, predicate.transpose()?);
-        let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
-        let deformed_column_count =
-            if expression_evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
+        let needed_columns = columns_read_by_index(&index, table.desc.len());
         let desc = table.desc.clone();
         Ok(IndexKeyBuilder {
             table_oid: table.oid,
             index,
             desc,
-            deformed_column_count,
+            needed_columns,
             predicate,
             expression_evaluator,
             row: Vec::new(),
@@ -91,7 +89,10 @@ impl IndexKeyBuilder {
     /// Deforms a row and evaluates the index's expressions. Returns false if the predicate excludes the row.
     fn load_row(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
         self.row.clear();
-        deform(tuple, &self.desc, self.deformed_column_count, &mut self.row)?;
+        deform_needed_columns(tuple, &self.desc, &self.needed_columns, &mut self.row)?;
+        if self.predicate.is_some() || self.expression_evaluator.is_some() {
+            self.row.resize(self.desc.len(), Datum::Null);
+        }
         if let Some(predicate) = &mut self.predicate {
             predicate.evaluate(ctx, &self.row)?;
             if !matches!(predicate.output_value(0), Datum::Bool(true)) {
@@ -132,6 +133,26 @@ impl IndexKeyBuilder {
         }
         Ok(format!("({})=({})", names.join(", "), texts.join(", ")))
     }
+}
+
+fn columns_read_by_index(index: &IndexInfo, column_count: usize) -> Vec<bool> {
+    let mut needed = vec![false; column_count];
+    let mut mark = |attno: i16| match attno {
+        0 => needed.fill(true),
+        1.. => needed[attno as usize - 1] = true,
+        _ => {}
+    };
+    index.columns.iter().filter(|column| column.expr.is_none()).for_each(|column| mark(column.attno));
+    for expr in index.columns.iter().filter_map(|column| column.expr.as_ref()).chain(&index.predicate) {
+        visit::any_node(expr, &mut |node, _| {
+            if let Expr::Var(var) = node {
+                mark(var.attno);
+            }
+            false
+        });
+    }
+    needed.truncate(needed.iter().rposition(|is_needed| *is_needed).map_or(0, |last| last + 1));
+    needed
 }
 
 fn column_values<'v>(

@@ -4,12 +4,13 @@
 //! time, so each state change is committed and followed by a wait for the transactions that may still use the previous
 //! state. The crate's README compares these steps with PostgreSQL's.
 
-use crate::ddl::index_builds::index_build::{IndexFillMode, fill_index};
+use crate::ddl::index_builds::index_build::{BuildPass, IndexFillMode, run_build_pass};
 use crate::ddl::index_builds::progress::{
     PHASE_WAITING_FOR_WRITERS, PHASE_WAITING_TO_DROP, PHASE_WAITING_TO_MARK_DEAD,
 };
 use crate::steps::TransactionSteps;
 use redoubt_access::Engine;
+use redoubt_buffer::Lsn;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_catalog::rows::PgIndex;
 use redoubt_catalog::{Index, Relation};
@@ -55,19 +56,21 @@ enum ConcurrentStep<'a> {
     /// Commits, then waits for all transactions that use the table, including those on reader instances. The value is
     /// the phase shown in `pg_stat_progress_create_index`.
     WaitForAllTransactions(u32),
-    FillIndex(IndexFillMode),
+    FillIndex(IndexFillMode, BuildPass),
     SwapStorage(&'a Index),
     RemoveIndex,
 }
 
 impl<'a> ConcurrentOperation<'a> {
-    fn steps(self) -> Vec<ConcurrentStep<'a>> {
+    /// Returns the operation's steps. The log must have reached `settled_lsn` before the first of them.
+    fn steps(self, settled_lsn: Lsn) -> Vec<ConcurrentStep<'a>> {
         let build = |fill| {
             [
                 ConcurrentStep::WaitForWriters,
+                ConcurrentStep::FillIndex(fill, BuildPass::First),
                 ConcurrentStep::AdvanceIndexState(IndexState::Ready),
                 ConcurrentStep::WaitForWriters,
-                ConcurrentStep::FillIndex(fill),
+                ConcurrentStep::FillIndex(fill, BuildPass::Second { settled_lsn }),
                 ConcurrentStep::AdvanceIndexState(IndexState::Valid),
             ]
         };
@@ -142,7 +145,10 @@ impl SessionTableLock {
         index: Oid,
         operation: ConcurrentOperation<'_>,
     ) -> PgResult<()> {
-        operation.steps().into_iter().try_for_each(|step| self.run_step(steps, index, step))
+        operation
+            .steps(self.engine.pool().vdl())
+            .into_iter()
+            .try_for_each(|step| self.run_step(steps, index, step))
     }
 
     fn run_step(
@@ -164,7 +170,7 @@ impl SessionTableLock {
             ConcurrentStep::WaitForAllTransactions(phase) => {
                 self.commit_and_wait(steps, LockMode::AccessExclusive, phase)
             }
-            ConcurrentStep::FillIndex(fill) => self.add_entries(steps, index, fill),
+            ConcurrentStep::FillIndex(fill, pass) => self.add_entries(steps, index, fill, pass),
             ConcurrentStep::SwapStorage(old) => swap_storage(steps.tx(), old, index),
             ConcurrentStep::RemoveIndex => self.drop_index(steps.tx(), index),
         }
@@ -177,8 +183,14 @@ impl SessionTableLock {
         wait_for_lockers(steps.tx(), self.table_oid, mode)
     }
 
-    fn add_entries(&self, steps: &mut dyn TransactionSteps, index: Oid, fill: IndexFillMode) -> PgResult<()> {
-        let Err(error) = fill_index(steps.tx(), self.table_oid, index, fill) else {
+    fn add_entries(
+        &self,
+        steps: &mut dyn TransactionSteps,
+        index: Oid,
+        fill: IndexFillMode,
+        pass: BuildPass,
+    ) -> PgResult<()> {
+        let Err(error) = run_build_pass(steps.tx(), self.table_oid, index, fill, pass) else {
             return update_index_row(steps.tx(), index, |row| {
                 row.indcheckxmin |= fill == IndexFillMode::MissingEntriesForNewSnapshot
             });
