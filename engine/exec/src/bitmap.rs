@@ -19,6 +19,8 @@ pub(crate) struct TidBitmap {
     /// The maximum number of exact (not lossy) pages.
     max_exact_pages: usize,
     exact_page_count: usize,
+    /// Whether the pages that are not lossy may also have rows that fail the index conditions.
+    pub(crate) needs_recheck: bool,
 }
 
 /// The bits for 64 line pointers of one heap page. Bit `n` represents line pointer `64 * (word_number - 1) + n`.
@@ -60,6 +62,7 @@ impl TidBitmap {
             max_words: max_exact_pages.min(MAX_UNSORTED_WORDS),
             max_exact_pages,
             exact_page_count: 0,
+            needs_recheck: false,
         }
     }
 
@@ -132,15 +135,18 @@ impl TidBitmap {
 
     /// Adds all rows of another set.
     pub(crate) fn union_with(&mut self, other: TidBitmap) {
+        self.needs_recheck |= other.needs_recheck;
         other.words.into_iter().for_each(|word| self.add_word(word));
     }
 
     /// Keeps only the rows that are, or may be, in both sets. `normalize` must have been called on both.
     pub(crate) fn intersect(&mut self, other: &TidBitmap) {
         let (mut common, mut others) = (Vec::new(), other.pages().peekable());
+        let mut needs_recheck = self.needs_recheck || other.needs_recheck;
         for page in self.pages() {
             while others.next_if(|with| with[0].block < page[0].block).is_some() {}
             let Some(with) = others.next_if(|with| with[0].block == page[0].block) else { continue };
+            needs_recheck |= [page, with].iter().any(|words| words[0].word_number == LOSSY_WORD_NUMBER);
             match (page[0].word_number, with[0].word_number) {
                 (_, LOSSY_WORD_NUMBER) => common.extend_from_slice(page),
                 // This page is lossy, so use the other set's rows for it.
@@ -152,7 +158,7 @@ impl TidBitmap {
                 })),
             }
         }
-        self.words = common;
+        (self.words, self.needs_recheck) = (common, needs_recheck);
     }
 
     /// Whether the set has no rows.

@@ -46,4 +46,8 @@ impl GinClass for OrderedGinClass {
             _ => GinQuery::Between(Some(key), None),
         })
     }
+
+    fn needs_no_recheck(&self, _: &Datum, strategy: i16) -> bool {
+        strategy == 3
+    }
 }

@@ -29,7 +29,7 @@ pub trait GinClass: Debug + Send + Sync {
 
     /// Whether the index query for this value is exact: every row that matches it satisfies the operator, so no recheck
     /// is needed.
-    fn needs_no_recheck(&self, _value: &Datum) -> bool {
+    fn needs_no_recheck(&self, _value: &Datum, _strategy: i16) -> bool {
         false
     }
 }
@@ -47,6 +47,8 @@ pub enum GinQuery {
     Between(Option<Vec<u8>>, Option<Vec<u8>>),
     /// At least this many of the subqueries match.
     AtLeast(usize, Vec<GinQuery>),
+    /// The first subquery matches, and the second does not.
+    Except(Box<[GinQuery; 2]>),
 }
 
 impl GinQuery {
@@ -68,6 +70,7 @@ impl GinQuery {
         match self {
             GinQuery::All => 0,
             GinQuery::AtLeast(_, parts) => parts.iter().map(GinQuery::lookup_count).sum(),
+            GinQuery::Except(parts) => parts.iter().map(GinQuery::lookup_count).sum(),
             _ => 1,
         }
     }

@@ -183,7 +183,7 @@ pub struct BitmapHeapScan {
     pub bitmap: NodeId,
     /// The index conditions, checked again on the rows.
     pub recheck: Filter,
-    /// Set if the index's key ranges can express the conditions exactly, so that `recheck` may be skipped.
+    /// Set if the indexes can express the conditions exactly, so that `recheck` may be skipped.
     pub search_without_recheck: Option<SearchWithoutRecheck>,
 }
 

@@ -74,6 +74,17 @@ impl<'a> LeafItem<'a> {
         std::iter::successors(Some(self.first_tid), move |last| decode_next_tid(&mut deltas, *last))
     }
 
+    /// Appends the item's TIDs in ascending order.
+    pub(super) fn append_tids(self, out: &mut Vec<Tid>) {
+        let (mut deltas, mut tid) = (self.tid_deltas, self.first_tid);
+        out.reserve(1 + deltas.len());
+        out.push(tid);
+        while let Some(next) = decode_next_tid(&mut deltas, tid) {
+            out.push(next);
+            tid = next;
+        }
+    }
+
     pub(super) fn last_tid(self) -> Tid {
         self.tids().last().unwrap_or(self.first_tid)
     }
@@ -188,7 +199,7 @@ fn put_tid_delta(out: &mut Vec<u8>, last: Tid, next: Tid) {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn decode_next_tid(bytes: &mut &[u8], last: Tid) -> Option<Tid> {
     let delta = take_varint(bytes).filter(|delta| *delta > 1)?;
     Some(match delta & 1 {

@@ -303,9 +303,13 @@ impl BTreeScan {
             write_full_key(key, from, self.range.low.get_or_insert_default());
             self.state = ScanState::NotStarted;
         }
-        while let Some(entry) = self.next(Direction::Forward)? {
-            if entry.tid >= from {
-                return Ok(Some(entry.tid));
+        while self.advance(Direction::Forward)? {
+            let tids = self.tids();
+            let at = tids.iter().position(|tid| *tid >= from).unwrap_or(tids.len() - 1);
+            let tid = tids[at];
+            self.advance_in_batch(at);
+            if tid >= from {
+                return Ok(Some(tid));
             }
         }
         Ok(None)

@@ -59,12 +59,14 @@ impl GinSearch {
     /// Same as [`GinSearch::new`].
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         let found = self.rows.seek(self.resume_tid)?;
-        if let Some(tid) = found {
-            let (slot, carry) = tid.slot.overflowing_add(1);
-            self.resume_tid = Tid::new(tid.block.saturating_add(carry.into()), slot);
-        }
+        self.resume_tid = found.map_or(self.resume_tid, tid_after);
         Ok(found)
     }
+}
+
+fn tid_after(tid: Tid) -> Tid {
+    let (slot, carry) = tid.slot.overflowing_add(1);
+    Tid::new(tid.block.saturating_add(carry.into()), slot)
 }
 
 /// Calls `visit` for each range of B-tree keys that a query reads.
@@ -74,6 +76,8 @@ pub fn visit_gin_key_ranges(column: usize, query: &GinQuery, visit: &mut dyn FnM
         GinQuery::AtLeast(_, parts) => {
             parts.iter().for_each(|part| visit_gin_key_ranges(column, part, visit))
         }
+        // Any row that starts to match is a new version, with entries for the keys that it has.
+        GinQuery::Except(parts) => visit_gin_key_ranges(column, &parts[0], visit),
         _ => visit(query_key_range(column, query)),
     }
 }
@@ -90,7 +94,7 @@ fn query_key_range(column: usize, query: &GinQuery) -> KeyRange {
             });
             KeyRange::new(Bound::Included(&low), Bound::Included(&high))
         }
-        GinQuery::All | GinQuery::AtLeast(..) => KeyRange::all(),
+        GinQuery::All | GinQuery::AtLeast(..) | GinQuery::Except(_) => KeyRange::all(),
     }
 }
 
@@ -106,8 +110,9 @@ enum TidStream {
     /// The TIDs of one key, read on demand.
     Scan(Box<BTreeScan>, Vec<u8>),
     /// The TIDs of a range of keys, read into memory and sorted.
-    Collected(Vec<Tid>),
+    Collected(std::vec::IntoIter<Tid>),
     Merged(TidMerge),
+    Except(Box<TidDifference>),
 }
 
 impl TidStream {
@@ -115,11 +120,34 @@ impl TidStream {
     fn seek(&mut self, from: Tid) -> PgResult<Option<Tid>> {
         match self {
             TidStream::Scan(scan, key) => scan.skip_to(key, from),
-            TidStream::Collected(places) => {
-                Ok(places.get(places.partition_point(|tid| *tid < from)).copied())
-            }
+            TidStream::Collected(places) => Ok(places.find(|tid| *tid >= from)),
             TidStream::Merged(merge) => merge.seek(from),
+            TidStream::Except(difference) => difference.seek(from),
         }
+    }
+}
+
+/// The TIDs of one stream that another does not have.
+struct TidDifference {
+    required: TidStream,
+    excluded: TidStream,
+    /// The current TID of `excluded`, or `None` once it is exhausted.
+    next_excluded: Option<Tid>,
+}
+
+impl TidDifference {
+    fn seek(&mut self, mut from: Tid) -> PgResult<Option<Tid>> {
+        while let Some(tid) = self.required.seek(from)? {
+            if self.next_excluded.is_some_and(|excluded| excluded < tid) {
+                self.next_excluded = self.excluded.seek(tid)?;
+            }
+            if self.next_excluded != Some(tid) {
+                return Ok(Some(tid));
+            }
+            interrupts::check_periodically()?;
+            from = tid_after(tid);
+        }
+        Ok(None)
     }
 }
 
@@ -129,6 +157,8 @@ struct TidMerge {
     inputs: Vec<TidStream>,
     /// The current TID of each input stream that is not exhausted, with the stream's index.
     current_tids: BinaryHeap<Reverse<(Tid, usize)>>,
+    /// A buffer for the lowest entries of `current_tids`.
+    lowest: Vec<(Tid, usize)>,
 }
 
 impl TidMerge {
@@ -137,13 +167,14 @@ impl TidMerge {
         for (at, part) in inputs.iter_mut().enumerate() {
             current_tids.extend(part.seek(Tid::new(0, 0))?.map(|tid| Reverse((tid, at))));
         }
-        Ok(TidMerge { required_matches, inputs, current_tids })
+        Ok(TidMerge { required_matches, inputs, current_tids, lowest: Vec::new() })
     }
 
     fn seek(&mut self, mut from: Tid) -> PgResult<Option<Tid>> {
-        let mut lowest = Vec::with_capacity(self.required_matches.min(self.current_tids.len()));
+        let lowest = &mut self.lowest;
+        lowest.clear();
         loop {
-            interrupts::check()?;
+            interrupts::check_periodically()?;
             while lowest.len() < self.required_matches {
                 let Some(Reverse((tid, at))) = self.current_tids.pop() else { return Ok(None) };
                 match tid < from {
@@ -177,17 +208,14 @@ impl TidStreamBuilder {
     fn open(&mut self, column: usize, query: &GinQuery) -> PgResult<Option<TidStream>> {
         self.covers_entire_query &= match query {
             GinQuery::Key(key) | GinQuery::Prefix(key) => key.len() < super::MAX_KEY_BYTES,
-            other => matches!(other, GinQuery::AtLeast(..)),
+            other => matches!(other, GinQuery::AtLeast(..) | GinQuery::Except(_)),
         };
         match query {
             GinQuery::All => Ok(None),
             GinQuery::Key(key) if self.scans_left > 0 => {
                 self.scans_left -= 1;
                 let key = encode_key(column, key, &KEY_TERMINATOR);
-                Ok(Some(TidStream::Scan(
-                    Box::new(BTreeScan::new(self.tree.clone(), KeyRange::prefix(&key))),
-                    key,
-                )))
+                Ok(Some(TidStream::Scan(Box::new(self.scan_tids(KeyRange::prefix(&key))), key)))
             }
             GinQuery::Key(_) | GinQuery::Prefix(_) | GinQuery::Between(..) => {
                 self.collect_tids_in_range(query_key_range(column, query))
@@ -195,7 +223,25 @@ impl TidStreamBuilder {
             GinQuery::AtLeast(needed, parts) => {
                 self.open_threshold_merge(*needed, &mut parts.iter().map(|part| (column, part)))
             }
+            GinQuery::Except(parts) => self.open_difference(column, parts),
         }
+    }
+
+    fn scan_tids(&self, range: KeyRange) -> BTreeScan {
+        let mut scan = BTreeScan::new(self.tree.clone(), range);
+        scan.set_omit_keys(true);
+        scan
+    }
+
+    fn open_difference(&mut self, column: usize, parts: &[GinQuery; 2]) -> PgResult<Option<TidStream>> {
+        let Some(required) = self.open(column, &parts[0])? else { return Ok(None) };
+        let was_covered = std::mem::replace(&mut self.covers_entire_query, true);
+        // A stream with too many rows would exclude some that match.
+        let excluded = self.open(column, &parts[1])?.filter(|_| self.covers_entire_query);
+        self.covers_entire_query = was_covered && excluded.is_some();
+        let Some(mut excluded) = excluded else { return Ok(Some(required)) };
+        let next_excluded = excluded.seek(Tid::new(0, 0))?;
+        Ok(Some(TidStream::Except(Box::new(TidDifference { required, excluded, next_excluded }))))
     }
 
     fn open_threshold_merge(
@@ -221,17 +267,18 @@ impl TidStreamBuilder {
     }
 
     fn collect_tids_in_range(&mut self, range: KeyRange) -> PgResult<Option<TidStream>> {
-        let mut scan = BTreeScan::new(self.tree.clone(), range);
-        let mut places = Vec::new();
-        while let Some(entry) = scan.next(Direction::Forward)? {
+        let (mut scan, mut places) = (self.scan_tids(range), Vec::new());
+        while scan.advance(Direction::Forward)? {
             interrupts::check()?;
-            if places.len() == self.remaining_tid_budget {
+            let count = scan.tids().len();
+            if places.len() + count > self.remaining_tid_budget {
                 return Ok(None);
             }
-            places.push(entry.tid);
+            places.extend_from_slice(scan.tids());
+            scan.advance_in_batch(count - 1);
         }
         self.remaining_tid_budget -= places.len();
         places.sort_unstable();
-        Ok(Some(TidStream::Collected(places)))
+        Ok(Some(TidStream::Collected(places.into_iter())))
     }
 }

@@ -47,8 +47,6 @@ struct BitmapSearchState {
     counters: Option<NodeScanCounters>,
     ranges: KeyRanges,
     scan: Option<BTreeScan>,
-    /// For a GIN index, whether the rows on exact pages are certain to satisfy the conditions.
-    gin_matches_are_exact: bool,
 }
 
 impl BitmapScanState {
@@ -76,16 +74,8 @@ impl BitmapScanState {
             let reader = self.table.insert(TableReader::for_scan(x, &node.scan)?);
             self.counters = NodeScanCounters::new(x, reader.table.heap.rel_node().0)?;
         }
-        self.search.gin_matches_are_exact = false;
-        self.bitmap = Some(build_bitmap(x, node.bitmap, &mut self.search)?);
-        self.recheck = match &x.plan.nodes[node.bitmap.index()].kind {
-            NodeKind::BitmapIndexScan(scan)
-                if self.search.gin_matches_are_exact && scan.exprs.len() == node.recheck.exprs.len() =>
-            {
-                RecheckMode::Skipped
-            }
-            _ => RecheckMode::for_search(&node.search_without_recheck, self.search.ranges.are_exact()),
-        };
+        let bitmap = self.bitmap.insert(build_bitmap(x, node.bitmap, &mut self.search)?);
+        self.recheck = RecheckMode::for_search(&node.search_without_recheck, !bitmap.needs_recheck);
         Ok(())
     }
 
@@ -159,7 +149,7 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
                     search_gist(x, node, columns, element, &mut bitmap)
                 })?,
                 IndexForm::Gin(classes) => search_per_array_element(x, node, |x, element| {
-                    search_gin(x, node, classes, element, &mut bitmap, &mut search.gin_matches_are_exact)
+                    search_gin(x, node, classes, element, &mut bitmap)
                 })?,
                 IndexForm::Bloom(layout) => crate::bloom::search_bloom(x, node, layout, &mut bitmap)?,
                 IndexForm::Brin(layout) => search_per_array_element(x, node, |x, element| {
@@ -273,6 +263,7 @@ fn search_btree<'a>(
             x.ctx.check_for_interrupts()?;
         }
     }
+    bitmap.needs_recheck = !ranges.are_exact();
     Ok(found)
 }
 
@@ -306,7 +297,6 @@ fn search_gin<'a>(
     classes: &[&dyn GinClass],
     element: CurrentArrayElement<'_>,
     bitmap: &mut TidBitmap,
-    is_exact: &mut bool,
 ) -> PgResult<u64> {
     let (env, storage, mut exact_conditions) = (x.ctx.env, x.ctx.storage, 0);
     let mut queries = Vec::with_capacity(node.conditions.len());
@@ -315,7 +305,7 @@ fn search_gin<'a>(
         if value.is_null() {
             return Ok(0);
         }
-        exact_conditions += usize::from(classes[condition.column].needs_no_recheck(&value));
+        exact_conditions += usize::from(classes[condition.column].needs_no_recheck(&value, strategy.into()));
         queries
             .push((condition.column, classes[condition.column].extract_query(&value, strategy.into(), env)?));
     }
@@ -327,7 +317,7 @@ fn search_gin<'a>(
         bitmap.insert_lossy_pages(0..storage.session_interface.open(node.relid)?.heap.nblocks());
         return Ok(0);
     };
-    *is_exact = search.covers_whole_query && element.is_none() && exact_conditions == node.conditions.len();
+    bitmap.needs_recheck |= !search.covers_whole_query || exact_conditions < node.conditions.len();
     let mut found = 0;
     while let Some(tid) = search.next_tid()? {
         bitmap.insert(tid);

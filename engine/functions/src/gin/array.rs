@@ -33,6 +33,12 @@ impl GinClass for ArrayOps {
             other => return Err(unknown_strategy_error(other)),
         })
     }
+
+    /// Equal keys mean equal elements, except that NULL has a key and equals nothing.
+    fn needs_no_recheck(&self, value: &Datum, strategy: i16) -> bool {
+        matches!(strategy, OVERLAPS_STRATEGY | CONTAINS_STRATEGY)
+            && matches!(value, Datum::Array(array) if !array.elems.iter().any(Datum::is_null))
+    }
 }
 
 fn element_keys(value: &Datum) -> PgResult<Vec<Vec<u8>>> {

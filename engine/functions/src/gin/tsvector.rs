@@ -19,43 +19,81 @@ impl GinClass for TsVectorOps {
     /// Builds the query for `@@` or `@@@`. The two strategies are equivalent.
     fn extract_query(&self, value: &Datum, _: i16, _: &dyn Env) -> PgResult<GinQuery> {
         let Datum::TsQuery(query) = value else { return Err(value.type_mismatch_error("tsquery")) };
-        Ok(query.0.as_ref().map_or_else(|| GinQuery::or([]), |node| required_keys(node, 0)))
+        Ok(match query.0.as_ref().map(|node| KeyCondition::for_node(node, 0, false)) {
+            None => GinQuery::or([]),
+            // A vector without lexemes has no entry, so only the table has all the rows that lack a key.
+            Some(condition) if condition.is_negated => GinQuery::All,
+            Some(condition) => condition.query,
+        })
     }
 
-    fn needs_no_recheck(&self, value: &Datum) -> bool {
-        matches!(value, Datum::TsQuery(query) if query.0.as_ref().is_some_and(|node| depends_only_on_lexeme_presence(node, 0)))
+    fn needs_no_recheck(&self, value: &Datum, _: i16) -> bool {
+        let is_exact = |node: &Node| KeyCondition::for_node(node, 0, false).is_exact;
+        matches!(value, Datum::TsQuery(query) if query.0.as_ref().is_some_and(is_exact))
     }
 }
 
-fn required_keys(node: &Node, depth: usize) -> GinQuery {
-    match node {
-        Node::Word(word) if word.is_prefix => GinQuery::Prefix(word.text.as_bytes().to_vec()),
-        Node::Word(word) => GinQuery::Key(word.text.as_bytes().to_vec()),
-        Node::Binary(join, ..) if depth < MAX_QUERY_DEPTH => {
-            let is_or = *join == BinaryOperator::Or;
-            // Flatten a chain of the same operator, so that it counts as one level of depth however long it is.
-            let (mut pending, mut parts) = (vec![node], Vec::new());
-            while let Some(next) = pending.pop() {
-                match next {
-                    Node::Binary(join, left, right) if (*join == BinaryOperator::Or) == is_or => {
-                        pending.extend([&**left, &**right])
-                    }
-                    other => parts.push(required_keys(other, depth + 1)),
-                }
+/// A condition on the keys of a row that holds wherever a part of a `tsquery` matches.
+struct KeyCondition {
+    query: GinQuery,
+    /// Whether the condition is that `query` does not match.
+    is_negated: bool,
+    /// Whether the part also matches wherever the condition holds.
+    is_exact: bool,
+}
+
+impl KeyCondition {
+    const ANY_ROW: KeyCondition = KeyCondition { query: GinQuery::All, is_negated: false, is_exact: false };
+
+    fn for_node(node: &Node, depth: usize, is_in_phrase: bool) -> KeyCondition {
+        match node {
+            Node::Word(word) => {
+                let key = word.text.as_bytes().to_vec();
+                let query = if word.is_prefix { GinQuery::Prefix(key) } else { GinQuery::Key(key) };
+                KeyCondition { query, is_negated: false, is_exact: word.weight_mask == 0 }
             }
-            if is_or { GinQuery::or(parts) } else { GinQuery::and(parts) }
+            _ if depth >= MAX_QUERY_DEPTH => KeyCondition::ANY_ROW,
+            // In a phrase, NOT excludes a lexeme from one position only.
+            Node::Not(_) if is_in_phrase => KeyCondition::ANY_ROW,
+            Node::Not(operand) => match KeyCondition::for_node(operand, depth + 1, false) {
+                exact if exact.is_exact => KeyCondition { is_negated: !exact.is_negated, ..exact },
+                _ => KeyCondition::ANY_ROW,
+            },
+            Node::Binary(join, ..) => {
+                let is_or = *join == BinaryOperator::Or;
+                // Flatten a chain of the same operator, so that it counts as one level of depth however long it is.
+                let (mut pending, mut parts) = (vec![(node, is_in_phrase)], Vec::new());
+                while let Some((next, is_in_phrase)) = pending.pop() {
+                    match next {
+                        Node::Binary(join, left, right) if (*join == BinaryOperator::Or) == is_or => {
+                            let is_phrase = !matches!(join, BinaryOperator::And | BinaryOperator::Or);
+                            pending.extend([&**left, &**right].map(|side| (side, is_in_phrase || is_phrase)));
+                        }
+                        other => {
+                            let part = KeyCondition::for_node(other, depth + 1, is_in_phrase);
+                            parts.push(KeyCondition { is_exact: part.is_exact && !is_in_phrase, ..part });
+                        }
+                    }
+                }
+                KeyCondition::combine(parts, is_or)
+            }
         }
-        Node::Binary(..) | Node::Not(_) => GinQuery::All,
     }
-}
 
-fn depends_only_on_lexeme_presence(node: &Node, depth: usize) -> bool {
-    match node {
-        Node::Word(word) => word.weight_mask == 0,
-        Node::Binary(BinaryOperator::And | BinaryOperator::Or, left, right) if depth < MAX_QUERY_DEPTH => {
-            depends_only_on_lexeme_presence(left, depth + 1)
-                && depends_only_on_lexeme_presence(right, depth + 1)
+    /// Returns the conjunction or disjunction of conditions.
+    fn combine(parts: Vec<KeyCondition>, is_or: bool) -> KeyCondition {
+        let is_exact = parts.iter().all(|part| part.is_exact);
+        // `a | !b` is `!(b & !a)`, so a disjunction is a negated conjunction in which the parts change their roles.
+        let (mut required, mut excluded) = (Vec::new(), Vec::new());
+        for part in parts {
+            if part.is_negated == is_or { &mut required } else { &mut excluded }.push(part.query);
         }
-        Node::Binary(..) | Node::Not(_) => false,
+        let has_exclusions = !excluded.is_empty();
+        let (query, is_negated) = match (GinQuery::and(required), GinQuery::or(excluded)) {
+            (required, _) if !has_exclusions => (required, is_or),
+            (GinQuery::All, excluded) => (excluded, !is_or),
+            (required, excluded) => (GinQuery::Except(Box::new([required, excluded])), is_or),
+        };
+        KeyCondition { query, is_negated, is_exact }
     }
 }

@@ -97,8 +97,10 @@ impl Batch {
     fn push_posting_list(&mut self, item: &[u8], (low, high): KeyBounds<'_>, direction: Direction) {
         let Some(item) = LeafItem::parse(item) else { return };
         let before = self.tids.len();
-        let below_high = item.tids().take(high.map_or(usize::MAX, |high| item.count_entries_below(high)));
-        below_high.skip(item.count_entries_below(low)).for_each(|tid| self.tids.push(tid));
+        item.append_tids(&mut self.tids);
+        self.tids
+            .truncate(before.saturating_add(high.map_or(usize::MAX, |high| item.count_entries_below(high))));
+        self.tids.drain(before..before.saturating_add(item.count_entries_below(low)).min(self.tids.len()));
         if direction == Direction::Backward {
             self.tids[before..].reverse();
         }

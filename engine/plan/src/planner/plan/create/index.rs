@@ -89,16 +89,7 @@ impl Builder<'_> {
         let recheck = self.compile_filter(&exact)?.unwrap_or_default();
         let filter = self.compile_clause_filter(filter)?;
         let scan = self.new_scan_columns(range)?;
-        let exact_search = match &bitmap.kind {
-            BitmapKind::Index { index, conditions }
-                if exact
-                    .iter()
-                    .all(|expr| conditions.iter().any(|own| exprs_equal(&own.clause.expr, expr))) =>
-            {
-                self.search_without_recheck(index, conditions)
-            }
-            _ => None,
-        };
+        let exact_search = self.bitmap_without_recheck(bitmap);
         let id = self.add_node(NodeKind::BitmapHeapScan(BitmapHeapScan {
             scan,
             bitmap: child,
@@ -107,6 +98,26 @@ impl Builder<'_> {
         }));
         self.node_mut(id).filter = filter;
         Ok(id)
+    }
+
+    /// Like `search_without_recheck`, for all searches of a bitmap.
+    fn bitmap_without_recheck(&self, bitmap: &BitmapPath) -> Option<SearchWithoutRecheck> {
+        match &bitmap.kind {
+            BitmapKind::Index { index, conditions } => {
+                let is_searched =
+                    |expr: &Expr| conditions.iter().any(|own| exprs_equal(&own.clause.expr, expr));
+                self.search_without_recheck(index, conditions)
+                    .filter(|_| bitmap.exprs.iter().all(is_searched))
+            }
+            BitmapKind::And(parts) | BitmapKind::Or(parts) => {
+                let mut searches = parts.iter().map(|part| self.bitmap_without_recheck(part));
+                let first = searches.next()??;
+                searches.try_fold(first, |mut all, search| {
+                    all.verifies_with_recheck &= search?.verifies_with_recheck;
+                    Some(all)
+                })
+            }
+        }
     }
 
     fn create_bitmap(&mut self, rt_index: usize, bitmap: &BitmapPath) -> PgResult<NodeId> {
@@ -177,9 +188,15 @@ impl Builder<'_> {
         conditions: &[IndexClause],
     ) -> Option<SearchWithoutRecheck> {
         // Built-in indexes are excluded, because catalog rows may be updated in place.
-        let is_exact = index.is_ordered()
-            && !is_built_in(index.oid)
-            && conditions.iter().all(|own| key_comparison_is_exact(&index.columns[own.column], own));
+        let has_exact_keys = match index.form {
+            IndexForm::Btree => {
+                conditions.iter().all(|own| key_comparison_is_exact(&index.columns[own.column], own))
+            }
+            // The operator class decides for each search.
+            IndexForm::Gin(_) => true,
+            _ => false,
+        };
+        let is_exact = has_exact_keys && !is_built_in(index.oid);
         let is_repeatable = |expr: &Expr| {
             !visit::any_node(expr, &mut |node, _| {
                 matches!(node, Expr::SubLink(_))
