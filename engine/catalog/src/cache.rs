@@ -37,6 +37,9 @@ pub enum LookupKind {
     IndexByOid,
     ConstraintByOid,
     ChildrenByParent,
+    /// A superset of the bounds of a table's partitions. It is not read from pages, but passed on from one transaction
+    /// that changes the partitions to the next; see [`crate::CatalogView::take_partition_bounds`].
+    PartitionBounds,
     TypeByOid,
     TypeByName,
     DomainConstraints,
@@ -101,6 +104,7 @@ impl LookupKind {
                 | LookupKind::IndexByOid
                 | LookupKind::ConstraintByOid
                 | LookupKind::ChildrenByParent
+                | LookupKind::PartitionBounds
                 | LookupKind::TypeByOid
                 | LookupKind::TypeByName
         )
@@ -290,6 +294,12 @@ impl DatabaseCache {
         (entry.valid_from <= snapshot).then(|| entry.result.clone())
     }
 
+    /// Like [`DatabaseCache::get`], but removes the entry, also if it is not valid for the snapshot.
+    pub(crate) fn take(&self, key: &KeyRef<'_>, snapshot: Lsn) -> Option<LookupResult> {
+        let entry = self.shard(key).write().entries.remove(key)?;
+        (entry.valid_from <= snapshot).then_some(entry.result)
+    }
+
     /// Caches a result that was read from pages at `snapshot`, unless the key has changed since then or a change to it
     /// is committing (rule 5 in the module documentation).
     pub fn put(&self, key: &KeyRef<'_>, snapshot: Lsn, result: LookupResult) {
@@ -384,6 +394,8 @@ pub struct PendingInvalidations {
     database_cache: Arc<DatabaseCache>,
     shared_cache: Arc<DatabaseCache>,
     commit_lsn: Option<Lsn>,
+    /// The results that are cached for changed keys if the transaction commits.
+    pub(crate) results_after_commit: Vec<(Key, LookupResult)>,
 }
 
 impl PendingInvalidations {
@@ -394,7 +406,13 @@ impl PendingInvalidations {
         database_cache: Arc<DatabaseCache>,
         shared_cache: Arc<DatabaseCache>,
     ) -> PendingInvalidations {
-        let pending = PendingInvalidations { keys, database_cache, shared_cache, commit_lsn: None };
+        let pending = PendingInvalidations {
+            keys,
+            database_cache,
+            shared_cache,
+            commit_lsn: None,
+            results_after_commit: Vec::new(),
+        };
         pending.shared_cache.catalog_commits_in_progress.fetch_add(1, Ordering::AcqRel);
         pending.database_cache.catalog_commits_in_progress.fetch_add(1, Ordering::AcqRel);
         for key in &pending.keys {
@@ -417,6 +435,11 @@ impl Drop for PendingInvalidations {
     fn drop(&mut self) {
         for key in &self.keys {
             self.cache_for_key(key).finish_pending_change(key, self.commit_lsn);
+        }
+        if let Some(lsn) = self.commit_lsn {
+            for (key, result) in std::mem::take(&mut self.results_after_commit) {
+                self.cache_for_key(&key).put(&key.as_ref(), lsn, result);
+            }
         }
         let touched = |shared| self.keys.iter().any(|key| key.lookup.is_shared() == shared);
         for (cache, touched) in [(&self.shared_cache, touched(true)), (&self.database_cache, touched(false))]

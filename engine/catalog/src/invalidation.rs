@@ -107,6 +107,7 @@ impl KeyCollector {
                 self.add_relation(row.inhrelid);
                 self.add_relation(row.inhparent);
                 self.add_oid(LookupKind::ChildrenByParent, row.inhparent);
+                self.add_oid(LookupKind::PartitionBounds, row.inhparent);
             }
             2224 => self.add_relation(PgSequence::from_datums(row)?.seqrelid),
             2618 => self.add_relation(PgRewrite::from_datums(row)?.ev_class),

@@ -8,6 +8,7 @@ mod dependencies;
 mod foreign;
 mod functions;
 mod key_comparison;
+mod partition_bounds;
 mod privileges;
 mod publications;
 mod rds_roles;
@@ -169,6 +170,7 @@ impl SessionCatalog {
     /// changes.
     pub fn on_savepoint_rollback(&self) {
         self.record_change([]);
+        self.local.state.lock().partition_bounds.values_mut().for_each(|bounds| *bounds = None);
     }
 
     /// Whether the current transaction changed catalogs.
@@ -184,8 +186,12 @@ impl SessionCatalog {
         if !self.local.is_modified() {
             return None;
         }
-        let keys = self.local.state.lock().changed_keys.iter().cloned().collect();
-        Some(PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared_cache.clone()))
+        let keys: Vec<Key> = self.local.state.lock().changed_keys.iter().cloned().collect();
+        let bounds = self.take_partition_bounds_for_commit(&keys);
+        let mut pending =
+            PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared_cache.clone());
+        pending.results_after_commit = bounds;
+        Some(pending)
     }
 
     /// Marks the cache entries for `keys` as about to change, before a catalog row is overwritten in place
@@ -202,6 +208,7 @@ impl SessionCatalog {
             local.changed_keys.shrink_to(RETAINED_CAPACITY);
             local.new_enum_labels.clear();
             local.new_enums.clear();
+            local.partition_bounds.clear();
             local.clear_lookup_results();
             self.local.has_changes.store(false, Ordering::Release);
         }
@@ -240,6 +247,8 @@ struct TransactionCatalogState {
     /// The labels that the transaction has added to enum types.
     new_enum_labels: Vec<Oid>,
     new_enums: Vec<Oid>,
+    /// The tables for which the transaction has called [`CatalogView::take_partition_bounds`], with what it has kept.
+    partition_bounds: FxHashMap<Oid, Option<Arc<dyn Any + Send + Sync>>>,
 }
 
 impl TransactionCatalogState {

@@ -460,6 +460,7 @@ impl Ddl<'_> {
         match relation.kind {
             RelKind::Sequence => self.remove_all::<PgSequence>(index::SEQUENCE_SEQRELID, &key)?,
             RelKind::PartitionedTable => {
+                self.catalog_view().take_partition_bounds(oid);
                 self.remove_all::<PgPartitionedTable>(index::PARTITIONED_PARTRELID, &key)?
             }
             RelKind::Index | RelKind::PartitionedIndex => {

@@ -89,7 +89,16 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn referencing_foreign_keys(&self, table: Oid) -> PgResult<Vec<Arc<PgConstraint>>> {
         let (view, mut keys) = (self.catalog_view(), Vec::new());
-        for row in self.find_dependents(ObjectAddress::relation(table))? {
+        let Some(relation) = view.relation_by_oid(table)? else { return Ok(keys) };
+        // A foreign key depends on columns. The table as a whole has a dependent for each of its partitions.
+        let objects = match relation.class.relhassubclass {
+            true => {
+                Vec::from_iter(relation.attributes.iter().map(|row| ObjectAddress::column(table, row.attnum)))
+            }
+            false => vec![ObjectAddress::relation(table)],
+        };
+        let dependents = objects.into_iter().map(|object| self.find_dependents(object));
+        for row in dependents.collect::<PgResult<Vec<_>>>()?.into_iter().flatten() {
             if (row.classid, row.deptype) == (class::CONSTRAINT, 'n')
                 && let Some(key) = view.constraint_by_oid(row.objid)?.filter(|key| key.confrelid == table)
                 && view

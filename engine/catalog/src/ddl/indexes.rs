@@ -255,7 +255,7 @@ impl Ddl<'_> {
             inhseqno: 1,
             inhdetachpending: false,
         })?;
-        self.change_relation(parent, |row| row.relhassubclass = true)?;
+        self.mark_has_subclass(parent)?;
         self.change_relation(index, |row| row.relispartition = true)?;
         let address = ObjectAddress::relation(index);
         self.record_dependency(address, ObjectAddress::relation(parent), DependencyKind::PartitionPrimary)?;

@@ -374,7 +374,18 @@ impl Ddl<'_> {
         })?;
         let kind = if partition { DependencyKind::Auto } else { DependencyKind::Normal };
         self.record_dependency(ObjectAddress::relation(child), ObjectAddress::relation(parent), kind)?;
-        self.change_relation(parent, |row| row.relhassubclass = true)
+        self.mark_has_subclass(parent)
+    }
+
+    /// Sets `relhassubclass` unless it is set. Otherwise a transaction that adds many children would leave a version of
+    /// the parent's row for each, and every lookup would step over them all.
+    pub(super) fn mark_has_subclass(&self, parent: Oid) -> PgResult<()> {
+        let (id, old) = self.find_by_oid::<PgClass>(index::CLASS_OID, parent)?;
+        if old.relhassubclass {
+            Ok(())
+        } else {
+            self.update(id, &old, &PgClass { relhassubclass: true, ..old.clone() })
+        }
     }
 
     /// Returns the `pg_inherits` rows that list a table's parents.

@@ -161,11 +161,13 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn is_detach_pending(&self, table: &Relation) -> PgResult<bool> {
-        let Some(parent) = table.parents.first() else { return Ok(false) };
-        let children = self.children_including_detaching(*parent)?;
-        Ok(children
-            .binary_search_by_key(&table.oid, |row| row.inhrelid)
-            .is_ok_and(|at| children[at].inhdetachpending))
+        if table.parents.is_empty() {
+            return Ok(false);
+        }
+        let key = [Datum::Oid(table.oid)];
+        let rows: Vec<PgInherits> =
+            self.probe_with_relation_dependency(table.oid, index::INHERITS_RELID, &key)?;
+        Ok(rows.iter().any(|row| row.inhdetachpending))
     }
 
     /// Returns the direct inheritance children or partitions of a table, including partitions with a pending detach.

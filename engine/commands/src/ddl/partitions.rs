@@ -2,6 +2,7 @@
 
 pub(crate) mod attach_partition;
 pub(crate) mod concurrent_detach;
+mod known_bounds;
 pub(crate) mod partition;
 pub(crate) mod partition_bound;
 pub(crate) mod partition_foreign_key;

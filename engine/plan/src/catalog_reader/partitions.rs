@@ -130,13 +130,17 @@ impl CatalogReader<'_> {
         table: &Relation,
         children: &[Arc<PgInherits>],
     ) -> PgResult<Partitions> {
-        let key = self.partition_key(table)?;
-        let (mut tables, mut bounds) = (Vec::new(), Vec::new());
-        for row in children {
-            let partition = self.relation(row.inhrelid)?;
-            bounds.push(self.cached_bound(&key, &partition)?);
-            tables.push(partition);
-        }
+        let tables = children.iter().map(|row| self.relation(row.inhrelid)).collect::<PgResult<_>>()?;
+        self.read_bounds(self.partition_key(table)?, tables)
+    }
+
+    /// Reads the bounds of some partitions of the table with this key.
+    ///
+    /// # Errors
+    /// `XX000` if a bound cannot be read.
+    pub fn read_bounds(&self, key: PartitionKey, tables: Vec<Arc<Relation>>) -> PgResult<Partitions> {
+        let bounds: Vec<_> =
+            tables.iter().map(|table| self.cached_bound(&key, table)).collect::<PgResult<_>>()?;
         let lookup = PartitionLookup::for_key(self.env, &key, &mut Cow::Borrowed(&bounds[..]), bounds.len())?;
         Ok(Partitions { key, tables, bounds, lookup })
     }
@@ -217,6 +221,21 @@ impl CatalogReader<'_> {
         // The condition of the topmost ancestor comes first.
         found.reverse();
         Ok(found)
+    }
+
+    /// Returns the condition that a row of `table` is outside the bound of `partition`. Both descend from `parent`.
+    ///
+    /// # Errors
+    /// The same as [`CatalogReader::partition_key`].
+    pub fn outside_bound_condition(
+        &self,
+        parent: &Relation,
+        partition: &Arc<Relation>,
+        table: &Relation,
+    ) -> PgResult<Expr> {
+        let mut inside = conjunction(Vec::from_iter(self.bound_condition(parent, partition)?));
+        crate::planner::map_columns_by_name(&mut inside, &parent.desc, &table.desc);
+        Ok(Expr::Not(Box::new(inside)))
     }
 
     /// Returns the condition equivalent to a partition's bound, in terms of its parent's columns. Returns `None` if the

@@ -1,10 +1,8 @@
 //! ATTACH PARTITION and DETACH PARTITION (PostgreSQL's `ATExecAttachPartition` and `ATExecDetachPartition`).
 
 use super::partition::{
-    check_default_partition, check_rows_within_bound, load_partitions, record_partition,
-    set_default_partition,
+    CheckedBound, check_default_partition, check_rows_within_bound, record_partition, set_default_partition,
 };
-use super::partition_bound::{check_new_bound, resolve_bound};
 use super::partition_foreign_key::{detach_foreign_keys, inherit_foreign_keys};
 use super::partition_index::inherit_indexes;
 use super::partition_trigger::{drop_cloned_triggers, inherit_triggers};
@@ -43,14 +41,12 @@ pub(crate) fn attach_partition(
         tx.lock_relation(&scope, row.partdefid, LockMode::AccessExclusive)?;
     }
     let scope = StatementScope::current(tx)?;
-    let others = load_partitions(&scope, parent)?;
-    let resolved = resolve_bound(&scope, &others.key, bound)?;
-    check_new_bound(&scope, &table.name, &others, &resolved, bound)?;
+    let bound = CheckedBound::new(&scope, parent, &table.name, bound)?;
     let parent = scope.relation(parent.oid)?;
     check_no_transition_row_triggers(&table, "a partition", "on partitions")?;
     merge_columns_into_existing(&scope, &table, &parent)?;
     merge_constraints_into_existing(&scope, &table, &parent)?;
-    record_partition(&scope, table.oid, &parent, &others, &resolved)?;
+    record_partition(&scope, table.oid, &parent, bound)?;
     drop(scope);
     mark_as_inherited(tx, table.oid)?;
     sync_identities_with_parents(tx, table.oid)?;
@@ -62,10 +58,7 @@ pub(crate) fn attach_partition(
     check_rows_within_bound(tx, &table, |name| {
         format!("partition constraint of relation \"{name}\" is violated by some row")
     })?;
-    match others.lookup.default_partition() {
-        Some(default) => check_default_partition(tx, &others.tables[default], true),
-        None => Ok(()),
-    }
+    check_default_partition(tx, parent.oid, table.oid, true)
 }
 
 fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {

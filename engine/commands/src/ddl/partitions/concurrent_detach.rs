@@ -3,7 +3,7 @@
 //! partition, and then detaches it. FINALIZE runs only the second transaction.
 
 use super::attach_partition::{check_is_partition, detach_locked_partition};
-use super::partition::load_partitions;
+use super::partition::default_partition;
 use super::referenced_partition::check_not_referenced;
 use crate::ddl::constraints::check_constraint::{CheckSpec, add_check_constraints};
 use crate::ddl::constraints::inherited_constraints::propagate_check_constraint;
@@ -111,7 +111,7 @@ pub(crate) fn check_no_pending_detach(tx: Transaction<'_>, table: &Relation) -> 
 
 /// Marks an attached partition as pending detach.
 fn mark_detach_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
-    if load_partitions(&StatementScope::current(tx)?, parent)?.lookup.default_partition().is_some() {
+    if default_partition(&StatementScope::current(tx)?, parent.oid)?.is_some() {
         return Err(prerequisite_error(
             "cannot detach partitions concurrently when a default partition exists".into(),
         ));

@@ -248,12 +248,17 @@ fn validate_partitioned_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
         let ddl = Ddl::new(scope.store(), &scope.search_path);
         let found = scope.catalog().index_by_oid(index)?;
         let found = found.ok_or_else(|| PgError::internal("a locked index has gone"))?;
+        let parts = scope.catalog().direct_children(index)?;
+        let needed = scope.catalog().direct_children(found.table)?.len();
+        if found.row.indisvalid || parts.len() < needed {
+            return Ok(());
+        }
         let mut usable = 0;
-        for part in scope.catalog().direct_children(index)?.iter() {
+        for part in parts.iter() {
             let part = scope.catalog().index_by_oid(part.inhrelid)?;
             usable += usize::from(part.is_some_and(|part| part.row.indisvalid));
         }
-        if found.row.indisvalid || usable < scope.catalog().direct_children(found.table)?.len() {
+        if usable < needed {
             return Ok(());
         }
         ddl.change_index(index, |row| row.indisvalid = true)?;

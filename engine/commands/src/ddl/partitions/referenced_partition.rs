@@ -61,8 +61,12 @@ fn add_child_constraint(tx: Transaction<'_>, key: &PgConstraint, partition: Oid,
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     let (table, partition) = (scope.relation(key.conrelid)?, scope.relation(partition)?);
-    let indexes = scope.catalog().direct_children(key.conindid)?;
-    let index = indexes.iter().map(|row| row.inhrelid).find(|index| partition.indexes.contains(index));
+    let mut index = None;
+    for own in &partition.indexes {
+        if ddl.find_parents(*own)?.iter().any(|row| row.inhparent == key.conindid) {
+            index = Some(*own);
+        }
+    }
     let columns = map_attnums(&partition, &*scope.relation(key.confrelid)?, key.confkey.as_deref())?;
     let foreign = NewForeignKey { table: partition.oid, columns, ..foreign_key_definition(key) };
     let part = ddl.create_constraint(&NewConstraint {
