@@ -3,8 +3,10 @@
 use super::sample::StatisticsSlot;
 use redoubt_error::PgResult;
 use redoubt_functions::collation::ValueOrder;
-use redoubt_functions::{ArrayValue, Datum, Oid, RangeValue, Span, compare, types};
+use redoubt_functions::{ArrayValue, Datum, Oid, RangeValue, Span, types};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::statistics::column_statistics::sort_into_runs;
+use rustc_hash::FxHashMap;
 
 /// The `pg_statistic.stakind` code of a list of most common elements.
 const STAKIND_MCELEM: i16 = 4;
@@ -49,27 +51,30 @@ fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: u
         _ => None,
     });
     let arrays = downsample(arrays.collect());
-    let (mut all, mut counts) = (Vec::new(), Vec::new());
-    for array in &arrays {
-        let mut distinct = Vec::from_iter(array.iter().filter(|value| !value.is_null()));
-        distinct.sort_by(|a, b| compare::cmp(element, a, b));
-        distinct.dedup_by(|a, b| compare::eq(element, a, b));
-        counts.push(distinct.len());
-        all.append(&mut distinct);
+    let (mut all, mut array_numbers) = (Vec::new(), Vec::new());
+    for (number, array) in arrays.iter().enumerate() {
+        all.extend(array.iter().filter(|value| !value.is_null()));
+        array_numbers.resize(all.len(), number);
     }
-    all.sort_by(|a, b| compare::cmp(element, a, b));
+    let Some((sorted, runs)) = sort_into_runs(element, &all) else { return Vec::new() };
+    // Each array counts once for an element. Equal elements are in the order of their arrays.
+    let (mut counts, mut frequencies) = (vec![0; arrays.len()], Vec::new());
+    for run in runs.iter().map(|run| &sorted[run.first_index..][..run.count]) {
+        let by_array = run.chunk_by(|a, b| array_numbers[a.0] == array_numbers[b.0]);
+        let frequency = by_array.inspect(|same| counts[array_numbers[same[0].0]] += 1).count();
+        frequencies.extend(super::extended::fits_size_limit(run[0].1).then_some((run[0].1, frequency)));
+    }
     counts.sort_unstable();
     let rows = arrays.len() as f64;
-    let runs = all
-        .chunk_by(|a, b| compare::eq(element, a, b))
-        .filter(|run| super::extended::fits_size_limit(run[0]));
-    let common = most_common_elements(runs.collect(), rows, target).map(|(elements, mut shares)| {
+    let common = most_common_elements(frequencies, rows, target).map(|(elements, mut shares)| {
         shares.push(arrays.iter().filter(|array| array.iter().any(Datum::is_null)).count() as f64 / rows);
         let elements = ArrayValue::from_elems(element, elements.into_iter().cloned().collect());
         StatisticsSlot::new(STAKIND_MCELEM, equal, Some(shares), Some(elements))
     });
     let histogram =
-        quantiles(&counts, target.max(2)).map(|count| *count as f64).chain([all.len() as f64 / rows]);
+        quantiles(&counts, target.max(2))
+            .map(|count| *count as f64)
+            .chain([counts.iter().sum::<usize>() as f64 / rows]);
     common
         .into_iter()
         .chain([StatisticsSlot::new(STAKIND_DECHIST, equal, Some(histogram.collect()), None)])
@@ -82,10 +87,11 @@ fn lexeme_statistics_slot(values: &[&Datum], target: usize) -> Option<Statistics
         _ => None,
     });
     let vectors = downsample(vectors.collect());
-    let mut all = Vec::from_iter(vectors.iter().copied().flatten().map(|lexeme| &*lexeme.text));
-    all.sort_unstable_by_key(|text| (text.len(), *text));
-    let (lexemes, shares) =
-        most_common_elements(all.chunk_by(|a, b| a == b).collect(), vectors.len() as f64, target)?;
+    let mut counts = FxHashMap::<&str, usize>::default();
+    vectors.iter().copied().flatten().for_each(|lexeme| *counts.entry(&*lexeme.text).or_default() += 1);
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_unstable_by_key(|(text, _)| (text.len(), *text));
+    let (lexemes, shares) = most_common_elements(counts, vectors.len() as f64, target)?;
     let lexemes = ArrayValue::from_elems(types::TEXT, lexemes.into_iter().map(Datum::text).collect());
     Some(StatisticsSlot::new(STAKIND_MCELEM, TEXT_EQ_OPERATOR, Some(shares), Some(lexemes)))
 }
@@ -95,16 +101,20 @@ fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
     rows.into_iter().step_by(step.max(1)).collect()
 }
 
-/// Given runs of equal elements, returns the most common elements in sort order, and a list of their frequencies
+/// Given the sorted elements with their counts, returns the most common ones in sort order, and a list of their frequencies
 /// followed by the minimum and maximum frequency.
-fn most_common_elements<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Vec<T>, Vec<f64>)> {
+fn most_common_elements<T: Copy>(
+    runs: Vec<(T, usize)>,
+    rows: f64,
+    target: usize,
+) -> Option<(Vec<T>, Vec<f64>)> {
     let mut runs = Vec::from_iter(runs.into_iter().enumerate());
-    runs.sort_by_key(|(_, run)| std::cmp::Reverse(run.len()));
+    runs.sort_by_key(|(_, run)| std::cmp::Reverse(run.1));
     runs.truncate(target * ELEMENTS_PER_STATISTICS_TARGET);
-    let extremes = [runs.last()?.1.len(), runs.first()?.1.len()];
+    let extremes = [runs.last()?, runs.first()?].map(|(_, run)| run.1);
     runs.sort_by_key(|(place, _)| *place);
-    let shares = runs.iter().map(|(_, run)| run.len()).chain(extremes).map(|count| count as f64 / rows);
-    Some((runs.iter().map(|(_, run)| run[0]).collect(), shares.collect()))
+    let shares = runs.iter().map(|(_, run)| run.1).chain(extremes).map(|count| count as f64 / rows);
+    Some((runs.iter().map(|(_, run)| run.0).collect(), shares.collect()))
 }
 
 /// Computes the bounds and length histograms of a range column. A multirange is treated as the range that covers it.

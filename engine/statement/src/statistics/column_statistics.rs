@@ -5,7 +5,7 @@
 //! the rest in the sample, an equi-depth histogram of the other values, and the correlation between value order and
 //! physical order.
 
-use redoubt_functions::{Datum, Oid, compare};
+use redoubt_functions::{Datum, Oid, key};
 
 /// Values wider than this many bytes are counted, but not compared or stored.
 pub(super) const WIDTH_THRESHOLD_BYTES: usize = 1024;
@@ -35,7 +35,7 @@ pub(super) struct ColumnSample<'a> {
     /// Whether the column's values can be compared.
     pub is_sortable: bool,
     /// The sampled values in physical order, each with its width in bytes.
-    pub values: &'a [(Datum, usize)],
+    pub values: &'a [(&'a Datum, usize)],
     /// The number of rows in the whole table.
     pub table_rows: f64,
     /// The statistics target: the maximum number of most common values and of histogram bins.
@@ -43,21 +43,17 @@ pub(super) struct ColumnSample<'a> {
 }
 
 /// A run of equal values in the sorted sample.
-struct EqualValueRun {
-    first_index: usize,
-    count: usize,
+pub struct EqualValueRun {
+    /// The index of the run's first value.
+    pub first_index: usize,
+    /// The number of values.
+    pub count: usize,
 }
 
 /// Computes a column's statistics.
 pub(super) fn compute_statistics(sample: &ColumnSample<'_>) -> ColumnStatistics {
     let rows = sample.values.len();
-    let present: Vec<(usize, &Datum, usize)> = sample
-        .values
-        .iter()
-        .enumerate()
-        .filter(|(_, (value, _))| !value.is_null())
-        .map(|(place, (value, width))| (place, value, *width))
-        .collect();
+    let present = Vec::from_iter(sample.values.iter().filter(|(value, _)| !value.is_null()));
     if rows == 0 {
         return ColumnStatistics::default();
     }
@@ -67,24 +63,23 @@ pub(super) fn compute_statistics(sample: &ColumnSample<'_>) -> ColumnStatistics 
     if present.is_empty() {
         return statistics;
     }
-    let total_width: usize = present.iter().map(|(_, _, width)| width).sum();
+    let total_width: usize = present.iter().map(|(_, width)| width).sum();
     statistics.average_width = (total_width as f64 / present.len() as f64).round() as i32;
     if !sample.is_sortable {
         return statistics;
     }
-    let mut sorted: Vec<(usize, &Datum)> = present
+    let narrow: Vec<&Datum> = present
         .iter()
-        .filter(|(_, _, width)| *width <= WIDTH_THRESHOLD_BYTES)
-        .map(|(place, value, _)| (*place, *value))
+        .filter(|(_, width)| *width <= WIDTH_THRESHOLD_BYTES)
+        .map(|(value, _)| *value)
         .collect();
-    let wide = present.len() - sorted.len();
-    if sorted.is_empty() {
+    let wide = present.len() - narrow.len();
+    if narrow.is_empty() {
         // Wide values are assumed to be distinct.
         statistics.n_distinct = -(1.0 - statistics.null_fraction);
         return statistics;
     }
-    sorted.sort_by(|a, b| compare::cmp(sample.type_oid, a.1, b.1).then(a.0.cmp(&b.0)));
-    let runs = find_equal_value_runs(sample.type_oid, &sorted);
+    let Some((sorted, runs)) = sort_into_runs(sample.type_oid, &narrow) else { return statistics };
     statistics.n_distinct = estimate_distinct(sample, present.len(), wide, &runs, statistics.null_fraction);
     let mut common =
         most_common_runs(sample, rows, wide, &runs, statistics.n_distinct, statistics.null_fraction);
@@ -98,15 +93,34 @@ pub(super) fn compute_statistics(sample: &ColumnSample<'_>) -> ColumnStatistics 
     statistics
 }
 
-fn find_equal_value_runs(type_oid: Oid, sorted: &[(usize, &Datum)]) -> Vec<EqualValueRun> {
+/// Values in order, each with its place in the input.
+pub type SortedValues<'v> = Vec<(usize, &'v Datum)>;
+
+/// Sorts values that are not NULL, and finds the runs of equal ones. Returns `None` if they have no order. It compares
+/// their index keys, which lie together in memory.
+pub fn sort_into_runs<'v>(
+    type_oid: Oid,
+    values: &[&'v Datum],
+) -> Option<(SortedValues<'v>, Vec<EqualValueRun>)> {
+    let (mut keys, mut ends) = (Vec::new(), Vec::with_capacity(values.len() + 1));
+    ends.push(0);
+    for value in values {
+        key::encode(type_oid, value, false, false, &mut keys).ok()?;
+        ends.push(keys.len());
+    }
+    // The first byte only says that the value is not NULL.
+    let key_at = |place: usize| &keys[ends[place] + 1..ends[place + 1]];
+    let mut order = Vec::from_iter((0..values.len()).map(|place| (key::leading_u64(key_at(place)), place)));
+    order.sort_unstable();
     let mut runs: Vec<EqualValueRun> = Vec::new();
-    for (index, (_, value)) in sorted.iter().enumerate() {
-        match runs.last_mut() {
-            Some(run) if compare::cmp(type_oid, sorted[run.first_index].1, value).is_eq() => run.count += 1,
-            _ => runs.push(EqualValueRun { first_index: index, count: 1 }),
+    for alike in order.chunk_by_mut(|a, b| a.0 == b.0) {
+        alike.sort_by_key(|(_, place)| key_at(*place));
+        for equal in alike.chunk_by(|a, b| key_at(a.1) == key_at(b.1)) {
+            let first_index = runs.last().map_or(0, |last| last.first_index + last.count);
+            runs.push(EqualValueRun { first_index, count: equal.len() });
         }
     }
-    runs
+    Some((order.into_iter().map(|(_, place)| (place, values[place])).collect(), runs))
 }
 
 /// Estimates the number of distinct values, in the form of `stadistinct`.
@@ -225,17 +239,8 @@ fn histogram_bounds(
 /// Returns the correlation between the values' sort ranks and their physical positions.
 fn correlation(sorted: &[(usize, &Datum)]) -> Option<f64> {
     let n = sorted.len() as f64;
-    // Renumber the positions densely, so that both variables range over 0..n.
-    let mut places: Vec<usize> = sorted.iter().map(|(place, _)| *place).collect();
-    places.sort_unstable();
-    let sum_products: f64 = sorted
-        .iter()
-        .enumerate()
-        .map(|(rank, (place, _))| {
-            let dense = places.binary_search(place).expect("every place is among the places");
-            rank as f64 * dense as f64
-        })
-        .sum();
+    let sum_products: f64 =
+        sorted.iter().enumerate().map(|(rank, (place, _))| rank as f64 * *place as f64).sum();
     let sum = (n - 1.0) * n / 2.0;
     let sum_squares = (n - 1.0) * n * (2.0 * n - 1.0) / 6.0;
     let spread = n * sum_squares - sum * sum;
@@ -248,8 +253,8 @@ mod tests {
     use redoubt_functions::types;
 
     fn compute_for_values(values: &[Option<i32>], table_rows: f64) -> ColumnStatistics {
-        let values: Vec<(Datum, usize)> =
-            values.iter().map(|value| (value.map_or(Datum::Null, Datum::Int4), 4)).collect();
+        let values = Vec::from_iter(values.iter().map(|value| value.map_or(Datum::Null, Datum::Int4)));
+        let values = Vec::from_iter(values.iter().map(|value| (value, 4)));
         let sample = ColumnSample {
             type_oid: types::INT4,
             is_sortable: true,

@@ -3,13 +3,12 @@
 use super::column_statistics::{ColumnSample, ColumnStatistics, compute_statistics};
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
-use redoubt_access::{Direction, HeapScan, deform, value};
+use redoubt_access::{Direction, FetchBuf, Heap, HeapScan, Tid, TupleRef, deform, value};
 use redoubt_catalog::Relation;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult};
 use redoubt_exec::SessionInterface;
-use redoubt_functions::Datum;
-use redoubt_functions::TupleDesc;
 use redoubt_functions::random::Prng;
+use redoubt_functions::{Datum, TupleDesc, interrupts};
 use redoubt_txn::progress::ProgressParam;
 use std::collections::BTreeSet;
 
@@ -33,6 +32,27 @@ pub struct AnalyzedColumn {
     pub attno: i16,
     /// The column's statistics target: the maximum number of most common values and of histogram bins.
     pub statistics_target: usize,
+}
+
+/// A row in the reservoir. It is decoded only at the end, since a later row may take its place.
+struct ChosenRow {
+    tid: Tid,
+    /// The row as it is stored. Empty if it has TOASTed values.
+    bytes: Vec<u8>,
+}
+
+impl ChosenRow {
+    /// Decodes the row. The snapshot that saw it must still be held.
+    fn decode(self, heap: &Heap, desc: &TupleDesc) -> PgResult<Vec<Datum>> {
+        interrupts::check_periodically()?;
+        let (mut fetched, mut row) = (FetchBuf::default(), Vec::with_capacity(desc.len()));
+        let tuple = match TupleRef::new(&self.bytes) {
+            Some(tuple) => tuple,
+            None if heap.fetch_ignoring_visibility(self.tid, &mut fetched)? => fetched.tuple(),
+            None => return Err(PgError::internal("a sampled row has gone")),
+        };
+        deform(tuple, desc, desc.len(), &mut row).map(|()| row)
+    }
 }
 
 impl Transaction<'_> {
@@ -60,7 +80,7 @@ impl Transaction<'_> {
         let table_pages = table.heap.nblocks();
         let mut below = |limit: u64| (random.next_f64() * limit as f64) as u64;
         let blocks = choose_blocks(table_pages, max_blocks, &mut below);
-        let mut chosen: Vec<(u64, Vec<Datum>)> = Vec::new();
+        let mut chosen: Vec<ChosenRow> = Vec::new();
         let mut seen = 0u64;
         let together = table.heap.max_read_ahead_blocks();
         let progress = &self.session_info.backend.progress;
@@ -79,11 +99,10 @@ impl Transaction<'_> {
                 block + 1,
             )
             .with_bulk_read();
-            while let Some((_, tuple)) = scan.next(Direction::Forward)? {
-                let place = seen;
+            while let Some((tid, tuple)) = scan.next_without_detoasting(Direction::Forward)? {
                 seen += 1;
                 let slot = if chosen.len() < wanted {
-                    chosen.push((place, Vec::new()));
+                    chosen.push(ChosenRow { tid, bytes: Vec::new() });
                     chosen.len() - 1
                 } else {
                     match below(seen) as usize {
@@ -91,17 +110,17 @@ impl Transaction<'_> {
                         _ => continue,
                     }
                 };
-                let mut row = Vec::with_capacity(relation.desc.len());
-                deform(tuple, &relation.desc, relation.desc.len(), &mut row)?;
-                chosen[slot] = (place, row);
+                chosen[slot].tid = tid;
+                tuple.as_plain().map_or(&[][..], TupleRef::bytes).clone_into(&mut chosen[slot].bytes);
             }
         }
-        chosen.sort_unstable_by_key(|(place, _)| *place);
+        chosen.sort_unstable_by_key(|row| row.tid);
+        let rows = chosen.into_iter().map(|row| row.decode(&table.heap, &relation.desc));
         let table_rows = match blocks.len() {
             0 => 0.0,
             looked_at => seen as f64 / looked_at as f64 * f64::from(table_pages),
         };
-        Ok(RowSample { rows: chosen.into_iter().map(|(_, row)| row).collect(), table_rows, table_pages })
+        Ok(RowSample { rows: rows.collect::<PgResult<_>>()?, table_rows, table_pages })
     }
 
     /// Computes one column's statistics from a sample.
@@ -121,7 +140,7 @@ impl Transaction<'_> {
             if !value.is_null() {
                 value::encode(value, &mut bytes)?;
             }
-            values.push((value.clone(), bytes.len()));
+            values.push((value, bytes.len()));
         }
         // Ranges have a sort order, but it is of no use for estimating range operators (`range_typanalyze`).
         let base = scope.catalog().base_type(type_oid, -1)?.0;
