@@ -4,7 +4,7 @@
 //! per row. Where possible, a long COPY gives the executor ready-made tuples instead (see `read_ahead`).
 
 use super::CopyTarget;
-use super::binary::BinaryRowReader;
+use super::binary::{BinaryRowReader, fields_of_row};
 use super::defaults::ColumnDefaults;
 use super::fields::LineFields;
 use super::input::{Input, Source};
@@ -191,6 +191,15 @@ enum FormatReader<'a> {
     Binary { rows: BinaryRowReader<'a>, bytes: Vec<u8> },
 }
 
+impl FormatReader<'_> {
+    fn lines_read(&self) -> u64 {
+        match self {
+            FormatReader::Lines { lines, .. } => lines.line_number,
+            FormatReader::Binary { rows, .. } => rows.row_number,
+        }
+    }
+}
+
 /// The part of the input that an error's context should point to.
 enum CopyErrorLocation {
     /// No row in particular.
@@ -230,9 +239,10 @@ impl<'a> CopyRows<'a> {
     ) -> CopyRows<'a> {
         let progress = input.progress;
         let reader = match options.format {
-            CopyFormat::Binary => {
-                FormatReader::Binary { rows: BinaryRowReader::new(input), bytes: Vec::new() }
-            }
+            CopyFormat::Binary => FormatReader::Binary {
+                rows: BinaryRowReader::new(input, input_columns.len()),
+                bytes: Vec::new(),
+            },
             CopyFormat::Text | CopyFormat::Csv => {
                 FormatReader::Lines { lines: LineReader::new(input, &options), fields: LineFields::default() }
             }
@@ -256,7 +266,7 @@ impl<'a> CopyRows<'a> {
     /// Returns the number and text of the current line.
     fn current_line(&self) -> (u64, Cow<'_, str>) {
         match (self.read_ahead.as_ref().and_then(CopyReadAhead::current_line), &self.reader) {
-            (Some(line), _) => (line.line_number, line.text.into()),
+            (Some(line), _) => (line.line_number, String::from_utf8_lossy(line.bytes)),
             (None, FormatReader::Lines { lines, .. }) => {
                 (lines.line_number, String::from_utf8_lossy(lines.line()))
             }
@@ -324,12 +334,11 @@ impl<'a> CopyRows<'a> {
             ..
         } = self;
         let (env, options, columns) = (*env, &*options, &*input_columns);
+        if let Some(former) = tuple_builder.take_if(|_| reader.lines_read() >= LINES_BEFORE_READ_AHEAD) {
+            *read_ahead = Some(CopyReadAhead::new(former, *worker_count));
+        }
         match reader {
             FormatReader::Lines { lines, fields } => {
-                if let Some(former) = tuple_builder.take_if(|_| lines.line_number >= LINES_BEFORE_READ_AHEAD)
-                {
-                    *read_ahead = Some(CopyReadAhead::new(former, *worker_count));
-                }
                 let advanced = match read_ahead {
                     Some(ahead) => ahead.advance(lines),
                     None => lines.advance(),
@@ -341,9 +350,10 @@ impl<'a> CopyRows<'a> {
                 *error_location = CopyErrorLocation::CurrentLine;
                 let (number, line) = match read_ahead.as_ref().and_then(CopyReadAhead::current_line) {
                     Some(line) if line.tuple.is_some() => return Ok(Some(line.line_number)),
-                    Some(line) => (line.line_number, line.text),
-                    None => (lines.line_number, lines.text()?),
+                    Some(line) => (line.line_number, String::from_utf8_lossy(line.bytes)),
+                    None => (lines.line_number, lines.text()?.into()),
                 };
+                let line = &*line;
                 fields.split(line, options)?;
                 if columns.is_empty() {
                     let more = if line.is_empty() { None } else { Some(extra_data_error()) };
@@ -374,7 +384,7 @@ impl<'a> CopyRows<'a> {
                 Ok(Some(number))
             }
             FormatReader::Binary { rows, bytes } => {
-                read_binary_row(rows, bytes, columns, env, error_location, params)
+                read_binary_row((rows, read_ahead), bytes, columns, env, error_location, params)
             }
         }
     }
@@ -403,27 +413,36 @@ impl<'a> CopyRows<'a> {
 /// Reads a row in binary format and appends its values to `params`. Returns the row's number, or `None` at the end of
 /// the input. `bytes` is a buffer for one field.
 fn read_binary_row(
-    rows: &mut BinaryRowReader<'_>,
+    (rows, read_ahead): (&mut BinaryRowReader<'_>, &mut Option<CopyReadAhead>),
     bytes: &mut Vec<u8>,
     columns: &[CopyInputColumn],
     env: &dyn Env,
     error_location: &mut CopyErrorLocation,
     params: &mut Vec<Datum>,
 ) -> PgResult<Option<u64>> {
+    let advanced = read_ahead.as_mut().map(|ahead| ahead.advance(rows)).transpose();
     *error_location = CopyErrorLocation::Line(rows.row_number + 1);
-    if !rows.advance(columns.len())? {
+    advanced?;
+    let ahead = read_ahead.as_ref().and_then(CopyReadAhead::current_line);
+    if ahead.is_none() && !rows.advance()? {
         return Ok(None);
     }
-    for (at, column) in columns.iter().enumerate() {
-        *error_location = CopyErrorLocation::Column(at);
-        let attribute = &column.attribute;
-        params.push(match rows.read_field(bytes)? {
-            false => io::domain_checked_null(attribute.type_oid, env)?,
-            true => io::recv(attribute.type_oid, attribute.typmod, bytes, env)?,
-        });
+    if ahead.as_ref().is_none_or(|row| row.tuple.is_none()) {
+        let mut fields = ahead.as_ref().map(|row| fields_of_row(row.bytes));
+        for (at, CopyInputColumn { attribute, .. }) in columns.iter().enumerate() {
+            *error_location = CopyErrorLocation::Column(at);
+            let field = match &mut fields {
+                Some(fields) => fields.next().flatten(),
+                None => rows.read_field(bytes)?.then_some(&bytes[..]),
+            };
+            params.push(match field {
+                None => io::domain_checked_null(attribute.type_oid, env)?,
+                Some(bytes) => io::recv(attribute.type_oid, attribute.typmod, bytes, env)?,
+            });
+        }
     }
     *error_location = CopyErrorLocation::CurrentLine;
-    Ok(Some(rows.row_number))
+    Ok(Some(ahead.map_or(rows.row_number, |row| row.line_number)))
 }
 
 impl RowSource for CopyRows<'_> {

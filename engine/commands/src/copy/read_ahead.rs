@@ -1,6 +1,6 @@
 //! Read-ahead for COPY FROM. Lines are read in chunks so that worker threads can convert them to tuples while the
 //! session stores earlier ones. Lines are returned in their original order, followed by the error or end of input that
-//! stopped the reading.
+//! stopped the reading. A row in the binary format counts as a line.
 
 use super::fields::LineFields;
 use super::lines::LineReader;
@@ -41,10 +41,38 @@ pub(super) struct CopyReadAhead {
     final_result: Option<PgResult<bool>>,
 }
 
+/// An input whose lines can be read ahead.
+pub(super) trait LineSource {
+    /// Reads the next line and appends it to `out`, unless it is longer than `max_bytes`.
+    fn append_next_line(&mut self, max_bytes: usize, out: &mut Vec<u8>) -> PgResult<NextLine>;
+}
+
+/// The result of [`LineSource::append_next_line`].
+pub(super) enum NextLine {
+    /// The line with this number was appended.
+    Appended(u64),
+    /// The session must take the line from the source itself.
+    LeftToSession,
+    EndOfInput,
+}
+
+impl LineSource for LineReader<'_> {
+    fn append_next_line(&mut self, max_bytes: usize, out: &mut Vec<u8>) -> PgResult<NextLine> {
+        if !self.advance()? {
+            return Ok(NextLine::EndOfInput);
+        }
+        if self.line().len() > max_bytes {
+            return Ok(NextLine::LeftToSession);
+        }
+        out.extend_from_slice(self.text()?.as_bytes());
+        Ok(NextLine::Appended(self.line_number))
+    }
+}
+
 /// A line that was read ahead.
 pub(super) struct ReadAheadLine<'a> {
     pub line_number: u64,
-    pub text: &'a str,
+    pub bytes: &'a [u8],
     pub tuple: Option<&'a [u8]>,
 }
 
@@ -64,19 +92,19 @@ impl CopyReadAhead {
         }
     }
 
-    /// Returns the current line, or `None` if it was not read ahead and must be taken from the [`LineReader`].
+    /// Returns the current line, or `None` if it was not read ahead and must be taken from the source.
     pub(super) fn current_line(&self) -> Option<ReadAheadLine<'_>> {
         let entry = &self.chunk.lines[self.lines_returned.checked_sub(1)?];
         let tuple = entry.tuple.clone().map(|range| &self.chunk.tuples[range]);
         Some(ReadAheadLine {
             line_number: entry.line_number,
-            text: &self.chunk.text[entry.text.clone()],
+            bytes: &self.chunk.bytes[entry.bytes.clone()],
             tuple,
         })
     }
 
     /// Moves to the next line, like [`LineReader::advance`].
-    pub(super) fn advance(&mut self, lines: &mut LineReader<'_>) -> PgResult<bool> {
+    pub(super) fn advance(&mut self, lines: &mut impl LineSource) -> PgResult<bool> {
         while self.lines_returned == self.chunk.lines.len() {
             self.lines_returned = 0;
             self.chunk.lines.clear();
@@ -89,7 +117,7 @@ impl CopyReadAhead {
         Ok(true)
     }
 
-    fn next_chunk(&mut self, lines: &mut LineReader<'_>) -> PgResult<Chunk> {
+    fn next_chunk(&mut self, lines: &mut impl LineSource) -> PgResult<Chunk> {
         let failed = || PgError::internal("a worker of COPY has failed");
         while self.final_result.is_none()
             && self.workers_of_pending_chunks.len() < QUEUED_CHUNKS_PER_WORKER * self.workers.len()
@@ -111,20 +139,17 @@ impl CopyReadAhead {
     }
 
     /// Reads a chunk, reusing the buffers of the last consumed one.
-    fn read_chunk(&mut self, lines: &mut LineReader<'_>) -> PgResult<Chunk> {
+    fn read_chunk(&mut self, lines: &mut impl LineSource) -> PgResult<Chunk> {
         let mut chunk = std::mem::take(&mut self.chunk);
-        chunk.text.clear();
-        while self.final_result.is_none() && chunk.text.len() < CHUNK_BYTES && chunk.lines.len() < CHUNK_LINES
+        chunk.bytes.clear();
+        while self.final_result.is_none()
+            && chunk.bytes.len() < CHUNK_BYTES
+            && chunk.lines.len() < CHUNK_LINES
         {
-            match lines.advance() {
-                Ok(true) if lines.line().len() <= CHUNK_BYTES => {
-                    let start = chunk.text.len();
-                    chunk.text.push_str(lines.text()?);
-                    chunk.lines.push(ChunkLine {
-                        line_number: lines.line_number,
-                        text: start..chunk.text.len(),
-                        tuple: None,
-                    });
+            let start = chunk.bytes.len();
+            match lines.append_next_line(CHUNK_BYTES, &mut chunk.bytes) {
+                Ok(NextLine::Appended(line_number)) => {
+                    chunk.lines.push(ChunkLine { line_number, bytes: start..chunk.bytes.len(), tuple: None });
                 }
                 // These errors are not about the data, so report them at once rather than after earlier rows, which may
                 // wait for a lock.
@@ -135,7 +160,7 @@ impl CopyReadAhead {
                 {
                     return Err(error);
                 }
-                stop => self.final_result = Some(stop),
+                stop => self.final_result = Some(stop.map(|next| matches!(next, NextLine::LeftToSession))),
             }
         }
         Ok(chunk)
@@ -145,13 +170,13 @@ impl CopyReadAhead {
 #[derive(Default)]
 struct Chunk {
     lines: Vec<ChunkLine>,
-    text: String,
+    bytes: Vec<u8>,
     tuples: Vec<u8>,
 }
 
 struct ChunkLine {
     line_number: u64,
-    text: Range<usize>,
+    bytes: Range<usize>,
     tuple: Option<Range<usize>>,
 }
 
@@ -160,7 +185,7 @@ impl Chunk {
         let (env, mut fields, mut tuple) = (former.env(), LineFields::default(), Vec::new());
         self.tuples.clear();
         for entry in &mut self.lines {
-            let (start, line) = (self.tuples.len(), &self.text[entry.text.clone()]);
+            let (start, line) = (self.tuples.len(), &self.bytes[entry.bytes.clone()]);
             if start < MAX_CHUNK_TUPLE_BYTES && former.build(line, &mut fields, &env, &mut tuple).is_some() {
                 self.tuples.extend_from_slice(&tuple);
                 entry.tuple = Some(start..self.tuples.len());

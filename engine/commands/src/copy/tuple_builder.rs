@@ -3,11 +3,13 @@
 //! This module reports no errors. A line that fails is left to the session, which parses it again and reports the
 //! error.
 
+use super::binary::fields_of_row;
 use super::fields::LineFields;
 use super::from::{CopyInputColumn, field_value};
-use super::options::CopyOptions;
+use super::options::{CopyFormat, CopyOptions};
 use redoubt_access::{begin_tuple, value};
 use redoubt_functions::{Attribute, Datum, Env, Oid, PlainEnv, Settings, TupleDesc, builtin_type, io, types};
+use smallvec::SmallVec;
 
 /// The offset that a type modifier adds to the declared length (PostgreSQL's `VARHDRSZ`).
 const VARHDRSZ: i32 = 4;
@@ -55,23 +57,42 @@ impl CopyTupleBuilder {
     /// NOT NULL column's field is NULL.
     pub(super) fn build(
         &self,
-        line: &str,
+        line: &[u8],
         fields: &mut LineFields,
         env: &PlainEnv,
         tuple: &mut Vec<u8>,
     ) -> Option<()> {
+        if self.options.format == CopyFormat::Binary {
+            let fields: SmallVec<[_; 32]> = fields_of_row(line).collect();
+            return self.form(
+                |at| fields[at],
+                tuple,
+                |attribute, bytes, out| {
+                    value::encode(&io::recv(attribute.type_oid, attribute.typmod, bytes, env).ok()?, out).ok()
+                },
+            );
+        }
+        let line = std::str::from_utf8(line).ok()?;
         fields.split(line, &self.options).ok().filter(|()| fields.len() == self.columns.len())?;
         if self.options.default_marker.is_some() && (0..fields.len()).any(|at| fields.is_default(at)) {
             return None;
         }
+        let fields = &*fields;
+        let field = |at| field_value(fields, at, line, &self.columns[at], &self.options);
+        self.form(field, tuple, |attribute, text, out| append_value(attribute, text, env, out))
+    }
+
+    /// Forms a tuple from the input fields, which `field` returns by their index.
+    fn form<F>(
+        &self,
+        field: impl Fn(usize) -> Option<F>,
+        tuple: &mut Vec<u8>,
+        append: impl Fn(&Attribute, F, &mut Vec<u8>) -> Option<()>,
+    ) -> Option<()> {
         begin_tuple(self.field_indexes.len(), tuple).ok()?;
         for place in &self.field_indexes {
-            let field = place.map(|at| {
-                let column = &self.columns[at];
-                (&column.attribute, field_value(fields, at, line, column, &self.options))
-            });
-            match field {
-                Some((attribute, Some(text))) => append_value(attribute, text, env, tuple)?,
+            match place.map(|at| (&self.columns[at].attribute, field(at))) {
+                Some((attribute, Some(field))) => append(attribute, field, tuple)?,
                 Some((attribute, None)) if attribute.not_null => return None,
                 _ => value::encode(&Datum::Null, tuple).ok()?,
             }
