@@ -21,6 +21,7 @@ mod geometry_limits;
 mod gin_batches;
 mod glibc_collations;
 mod hints;
+mod index_costs;
 mod index_methods;
 mod interleaved_ddl;
 mod isolation;
