@@ -214,6 +214,7 @@ sqlsmith: build
 bench: $(if $(REDOUBT_BIN),,build)
 	@tools/install-client
 	@ulimit -n "$$(ulimit -Hn)"; REDOUBT_BIN=$(or $(REDOUBT_BIN),$(BIN)) cargo run --quiet --release --package redoubt-bench -- $(if $(QUICK),--quick) \
+	    $(if $(SUITE_VERSION),--postgres-version $(SUITE_VERSION)) $(if $(JOBS),--jobs '$(value JOBS)') \
 	    $(if $(ONLY),--only $(ONLY),$(if $(QUICK),--tpch 0.01,--sustained 120 --io-methods 60 --kill-after-seconds 10,60,300 --tpch 0.1,1 --tpcds 0.1 --readers --repair 2048)) $(BENCH)
 
 cost: $(if $(REDOUBT_BIN),,build)

@@ -33,8 +33,12 @@ pub fn measure(dir: &Path, workload: &Workload, rounds: u32) -> Result<Vec<Vec<f
 
 /// Installs Python packages into `dir`, runs `program` there, and returns its output.
 pub fn run_python(dir: &Path, packages: &[&str], program: &str, argument: &str) -> Result<String, String> {
-    command_output(
-        Command::new("python3").args(["-m", "pip", "install", "--quiet", "--target"]).arg(dir).args(packages),
-    )?;
+    install_python_packages(dir, packages)?;
     command_output(Command::new("python3").args(["-c", program, argument]).current_dir(dir))
+}
+
+/// Installs Python packages into `dir`.
+pub fn install_python_packages(dir: &Path, packages: &[&str]) -> Result<(), String> {
+    let pip = ["-m", "pip", "install", "--quiet", "--target"];
+    command_output(Command::new("python3").args(pip).arg(dir).args(packages)).map(drop)
 }

@@ -48,6 +48,8 @@ use std::process::ExitCode;
 use std::time::Instant;
 use sysbench::Sysbench;
 
+const DEFAULT_POSTGRES_VERSION: u32 = 18;
+
 /// Benchmarks Redoubt against PostgreSQL in one run.
 #[derive(Parser, Debug)]
 struct Arguments {
@@ -57,9 +59,15 @@ struct Arguments {
     /// Run only the benchmark cases and servers whose names contain one of these comma-separated words:
     /// `tpcb/simple/8`, `select`, `redoubt-embedded`; or the case sets `headline` and `contended`. If no server is
     /// named, all servers run. The scenarios `archive`, `bulk`, `cores`, `costs`, `hnsw`, `import`, `mixed`,
-    /// `postgis`, `readers`, `serverless`, `storage`, `volume` and `zones` run only if they are named here.
+    /// `postgis`, `readers`, `serverless`, `storage`, `volume`, `wide` and `zones` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Run only those jobs of the scenario `wide` whose names match this regular expression: `gist.*build`, `^commands/`.
+    #[arg(long, default_value = "")]
+    jobs: String,
+    /// The major version of PostgreSQL, and the one that Redoubt behaves as. It is 18 unless a scenario needs another.
+    #[arg(long)]
+    postgres_version: Option<u32>,
     /// Duration in seconds of one round of one benchmark case on one server.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: Option<u32>,
@@ -137,7 +145,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     if !has_rounds && others.is_none() && scenarios(arguments).next().is_none() {
         return Err(format!("no cell is called {}", arguments.only.join(" or ")));
     }
-    let suite = Suite::fetch()?;
+    let suite = Suite::for_major(postgres_version(arguments)?)?;
     let mut results = Results::open(&arguments.results, &plan, &suite.version, arguments.fresh)?;
     let sysbench = fetch_sysbench(&suite, &mut cells, &mut results)?;
     let home = ScratchDirectory::new()?;
@@ -162,7 +170,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         measure_repair(&suite, &home.0.join("repair"), mib, &mut results)?;
     }
     for (scenario, size) in scenarios(arguments) {
-        results.record_scenario(scenario.run(&suite, &home.0, size, &names)?)?;
+        results.record_scenario(scenario.run(&suite, &home.0, size, &names, &arguments.jobs)?)?;
     }
     if !has_rounds {
         return Ok(0);
@@ -182,6 +190,17 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     results.write_charts()?;
     println!("results: {}", results.path().display());
     Ok(results.failure_count())
+}
+
+/// Returns the major version of all servers in this run.
+fn postgres_version(arguments: &Arguments) -> Result<u32, String> {
+    let required = scenarios(arguments).filter_map(|(scenario, _)| scenario.required_postgres_version());
+    let mut versions = required.chain(arguments.postgres_version);
+    let version = versions.next().unwrap_or(DEFAULT_POSTGRES_VERSION);
+    match versions.find(|other| *other != version) {
+        Some(other) => Err(format!("one run cannot use both PostgreSQL {version} and {other}")),
+        None => Ok(version),
+    }
 }
 
 /// Starts the servers, and loads the tables that the cases need.

@@ -94,8 +94,11 @@ impl TestedServer {
                 &[std::net::Ipv4Addr::LOCALHOST; 5],
                 extra_settings,
             )?),
-            ServerKind::Embedded => Server::Redoubt(Redoubt::start(home, false, extra_settings)?),
-            ServerKind::MultiProcess => Server::Redoubt(Redoubt::start(home, true, extra_settings)?),
+            ServerKind::Embedded | ServerKind::MultiProcess => {
+                let settings =
+                    Vec::from_iter(extra_settings.iter().cloned().chain(suite.postgres_version_argument()));
+                Server::Redoubt(Redoubt::start(home, name == ServerKind::MultiProcess, &settings)?)
+            }
         };
         let peer = TestedServer { name, data_directory: home.to_path_buf(), server };
         peer.wait_until_ready(suite)?;

@@ -62,7 +62,8 @@ pub struct Results {
 }
 
 impl Results {
-    /// Loads the results of an earlier run of this commit and plan. Starts empty if there are none or `fresh` is set.
+    /// Loads the results of an earlier run of this commit, plan and version of PostgreSQL. Starts empty if there are none
+    /// or `fresh` is set.
     pub fn open(
         directory: &Path,
         plan: &BenchmarkPlan,
@@ -82,7 +83,11 @@ impl Results {
         };
         if !fresh && path.exists() {
             let text = std::fs::read_to_string(&path).map_err(|error| error.to_string())?;
-            content = serde_json::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+            let earlier: ResultsFile =
+                serde_json::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+            if earlier.postgresql == content.postgresql {
+                content = earlier;
+            }
         }
         Ok(Results { path, content })
     }

@@ -14,6 +14,7 @@ mod readers;
 mod serverless;
 mod storage;
 mod volume;
+mod wide;
 mod zones;
 
 use crate::peer::{ServerKind, TestedServer, command_output};
@@ -28,7 +29,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All scenarios.
-pub const SCENARIOS: [Scenario; 13] = [
+pub const SCENARIOS: [Scenario; 14] = [
     archive::SCENARIO,
     bulk::SCENARIO,
     cores::SCENARIO,
@@ -41,6 +42,7 @@ pub const SCENARIOS: [Scenario; 13] = [
     serverless::SCENARIO,
     storage::SCENARIO,
     volume::SCENARIO,
+    wide::SCENARIO,
     zones::SCENARIO,
 ];
 
@@ -83,6 +85,16 @@ pub struct ScenarioResults {
 }
 
 impl Scenario {
+    /// Returns the version of PostgreSQL that the scenario needs, if it does not work with every one.
+    pub fn required_postgres_version(&self) -> Option<u32> {
+        match self.name {
+            // Their peers are built for Debian's PostgreSQL.
+            "hnsw" | "import" | "postgis" => Some(15),
+            "wide" => Some(18),
+            _ => None,
+        }
+    }
+
     /// Runs the scenario with its servers under `home`, and prints each metric as it is measured.
     pub fn run(
         &self,
@@ -90,6 +102,7 @@ impl Scenario {
         home: &Path,
         size: ScenarioSize,
         server_kinds: &[ServerKind],
+        job_pattern: &str,
     ) -> Result<ScenarioResults, String> {
         println!("{}: scale {}, {} rounds, loads of {} s", self.name, size.scale, size.rounds, size.seconds);
         let mut run = ScenarioRun {
@@ -97,6 +110,7 @@ impl Scenario {
             home: &home.join(self.name),
             size,
             server_kinds,
+            job_pattern,
             metrics: Vec::new(),
             skipped: Vec::new(),
         };
@@ -112,6 +126,8 @@ struct ScenarioRun<'a> {
     home: &'a Path,
     /// The server configurations selected on the command line, for scenarios that compare them.
     server_kinds: &'a [ServerKind],
+    /// Selects among the jobs of the scenario `wide`.
+    job_pattern: &'a str,
     size: ScenarioSize,
     metrics: Vec<(String, Vec<f64>)>,
     skipped: Vec<String>,
