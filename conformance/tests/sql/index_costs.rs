@@ -149,6 +149,37 @@ fn a_build_reads_only_the_out_of_line_values_that_it_indexes() {
 }
 
 #[test]
+fn half_a_tree_left_by_a_concurrent_build_is_not_in_the_way() {
+    let server = start("index-costs-half-tree");
+    server.psql(
+        "CREATE EXTENSION amcheck; CREATE TABLE t AS SELECT least(g, 4999) k FROM generate_series(1, 5000) g",
+    );
+    let error = server.try_psql("CREATE UNIQUE INDEX CONCURRENTLY i ON t (k)").unwrap_err();
+    assert!(error.contains("Key (k)=(4999) is duplicated"), "{error}");
+    assert_eq!(server.psql("SELECT pg_relation_size('i') / 8192 > 5"), "t");
+    server.psql("DELETE FROM t WHERE k % 10 = 9; INSERT INTO t VALUES (6000)");
+    server.psql("VACUUM ANALYZE t");
+    server.psql("REINDEX INDEX CONCURRENTLY i");
+    server.psql("SELECT bt_index_check('i', true)");
+    assert_index_agrees_with_table(&server, "", "SELECT count(*), sum(k) FROM t WHERE k > 0");
+}
+
+#[test]
+fn datafusion_replaces_an_expensive_index_scan_that_only_picks_rows() {
+    let server = start("index-costs-replaced");
+    server.psql(
+        "CREATE TABLE t WITH (autovacuum_enabled = off) AS SELECT g, md5(g::text) s FROM generate_series(1, 30000) g;
+         CREATE INDEX ON t (g); ANALYZE t",
+    );
+    for (setting, node) in [("executor = row", "Index Scan"), ("datafusion_above_cost = 100", "DataFusion")] {
+        let plan = server.psql(&format!(
+            "SET redoubt.{setting}; EXPLAIN SELECT g FROM t WHERE g < 12000 AND s LIKE '%abc%'"
+        ));
+        assert!(plan.contains(node), "{plan}");
+    }
+}
+
+#[test]
 fn the_work_of_adding_a_partition_does_not_grow_with_their_number() {
     let server = start("index-costs-partitions");
     for (strategy, bound) in [

@@ -37,7 +37,7 @@ impl ColumnarEngine for DataFusion {
     fn choose_plan(
         &self,
         row_plan: Plan,
-        scan_plan: Option<Box<dyn FnOnce() -> PgResult<Plan> + '_>>,
+        scan_plan: Box<dyn FnOnce() -> PgResult<Plan> + '_>,
         min_cost: f64,
         options: ColumnarOptions,
         env: &dyn Env,
@@ -47,7 +47,6 @@ impl ColumnarEngine for DataFusion {
         let executor = new_executor(options);
         let has_indexes = uses_indexes(&row_plan);
         let (plan, saved) = offload_subtrees(with_base_types(row_plan, env)?, min_cost, &executor, false);
-        let Some(scan_plan) = scan_plan else { return Ok(plan) };
         if !runs_subqueries_once(&plan) && rescans == 0.0
             || plan.settings.hints.as_deref().is_some_and(Hints::has_affected_plan)
         {

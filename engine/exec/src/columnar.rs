@@ -21,11 +21,11 @@ pub trait ColumnarEngine: Sync {
     fn is_expensive(&self, row_plan: &Plan, min_cost: f64) -> bool;
 
     /// Returns the cheaper of two plans, with the subtrees marked that should be offloaded. `scan_plan` makes the
-    /// second one, which uses no indexes, and is called only if that could win. Without it, `row_plan` is chosen.
+    /// second one, which uses no indexes, and is called only if that could win.
     fn choose_plan(
         &self,
         row_plan: Plan,
-        scan_plan: Option<Box<dyn FnOnce() -> PgResult<Plan> + '_>>,
+        scan_plan: Box<dyn FnOnce() -> PgResult<Plan> + '_>,
         min_cost: f64,
         options: ColumnarOptions,
         env: &dyn Env,

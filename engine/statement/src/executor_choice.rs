@@ -6,8 +6,7 @@ use crate::session_info::SharedState;
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use crate::work_limits::limited_memory_kib;
-use redoubt_analyze::query::{CommandType, Expr, Query, RangeTblEntry, RteKind};
-use redoubt_analyze::visit;
+use redoubt_analyze::query::{CommandType, Query};
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_exec::Offload;
 use redoubt_exec::columnar::{ColumnarEngine, ColumnarOptions, ReadReplicaDirectory};
@@ -75,7 +74,7 @@ impl SharedState {
 
 impl StatementScope<'_> {
     /// Returns the plan with the parts that DataFusion should run marked as offloaded. `run_planner` plans the same
-    /// query with other settings, if [`Transaction::may_need_second_plan`].
+    /// query with other settings.
     ///
     /// # Errors
     /// `0A000` if DataFusion must run the whole statement and cannot, or any error from planning.
@@ -83,7 +82,7 @@ impl StatementScope<'_> {
         &self,
         columnar: &dyn ColumnarEngine,
         row_plan: Plan,
-        mut run_planner: Option<impl FnOnce(&PlannerSettings) -> PgResult<Plan>>,
+        run_planner: impl FnOnce(&PlannerSettings) -> PgResult<Plan>,
     ) -> PgResult<Plan> {
         let tx = self.tx;
         let hints = row_plan.settings.hints.clone();
@@ -91,8 +90,7 @@ impl StatementScope<'_> {
         if asked.is_some_and(|asked| asked.workers == 0) {
             return Ok(row_plan);
         }
-        let is_forced = tx.requires_datafusion() || asked.is_some_and(|asked| asked.ignores_cost);
-        if let Some(run_planner) = run_planner.take_if(|_| is_forced) {
+        if tx.requires_datafusion() || asked.is_some_and(|asked| asked.ignores_cost) {
             let has_hints = hints.is_some();
             let settings =
                 PlannerSettings { inlines_shared_ctes: true, ..tx.columnar_planner_settings(hints) };
@@ -108,15 +106,13 @@ impl StatementScope<'_> {
         if !may_scan || min_cost < 0.0 || !columnar.is_expensive(&row_plan, min_cost) {
             return Ok(row_plan);
         }
-        let scan_plan = run_planner.map(|run_planner| -> Box<dyn FnOnce() -> PgResult<Plan> + '_> {
-            Box::new(move || run_planner(&tx.columnar_planner_settings(hints)))
-        });
+        let scan_plan = Box::new(|| run_planner(&tx.columnar_planner_settings(hints)));
         columnar.choose_plan(row_plan, scan_plan, min_cost, tx.columnar_options(), &self.env())
     }
 }
 
 impl Transaction<'_> {
-    /// Returns the second executor if it might run a part of this query.
+    /// Returns the second executor if it might run a part of this query. Only then is the query kept for a second plan.
     pub(crate) fn columnar_candidate(
         self,
         query: &Query,
@@ -133,22 +129,6 @@ impl Transaction<'_> {
                 _ => has_hints || query.command == CommandType::Select && query.row_marks.is_empty(),
             };
         columnar_engine().filter(|_| is_candidate)
-    }
-
-    /// Whether a query is copied before it is planned, so that it can be planned again for DataFusion. That is not worth
-    /// it for a query that only picks rows from one table: DataFusion can take over its sequential scan as it is, and
-    /// would gain little on an index scan.
-    pub(crate) fn may_need_second_plan(self, query: &Query, has_hints: bool) -> bool {
-        let only_picks_rows =
-            matches!(query.rtable[..], [] | [RangeTblEntry { kind: RteKind::Relation { .. }, .. }])
-                && !query.has_aggs
-                && query.group_by.is_empty()
-                && query.windows.is_empty()
-                && query.distinct.is_none()
-                && query.sort.is_empty()
-                && query.ctes.is_empty()
-                && !visit::any_node_in_query(query, &mut |node, _| matches!(node, Expr::SubLink(_)));
-        !only_picks_rows || has_hints || self.requires_datafusion()
     }
 
     /// Returns a DataFusion executor if parts of the plan are offloaded to DataFusion. Most plans have no such parts,

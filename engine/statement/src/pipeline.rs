@@ -247,10 +247,8 @@ impl StatementScope<'_> {
         let Some(columnar) = tx.columnar_candidate(&query, hints.is_some(), options) else {
             return run_planner(query, &settings);
         };
-        let copy = tx.may_need_second_plan(&query, hints.is_some()).then(|| query.clone());
-        let row_plan = run_planner(query, &settings)?;
-        let plan_copy = copy.map(|copy| |settings: &PlannerSettings| run_planner(copy, settings));
-        self.choose_executor(columnar, row_plan, plan_copy)
+        let row_plan = run_planner(query.clone(), &settings)?;
+        self.choose_executor(columnar, row_plan, |settings| run_planner(query, settings))
     }
 
     /// Enforces `restrict_nonsystem_relation_kind`, which pg_dump uses to prevent user-defined views from running with
