@@ -62,7 +62,7 @@ struct Arguments {
     /// `postgis`, `readers`, `serverless`, `storage`, `volume`, `wide` and `zones` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Run only those jobs of the scenario `wide` whose names match this regular expression: `gist.*build`, `^commands/`.
+    /// Run only the jobs of `wide` whose names match this regular expression: `gist.*build`, `^commands/`.
     #[arg(long, default_value = "")]
     jobs: String,
     /// The major version of PostgreSQL, and the one that Redoubt behaves as. It is 18 unless a scenario needs another.

@@ -62,8 +62,8 @@ pub struct Results {
 }
 
 impl Results {
-    /// Loads the results of an earlier run of this commit, plan and version of PostgreSQL. Starts empty if there are none
-    /// or `fresh` is set.
+    /// Loads the results of an earlier run of this commit, plan and version of PostgreSQL. Starts empty if there are
+    /// none or `fresh` is set.
     pub fn open(
         directory: &Path,
         plan: &BenchmarkPlan,

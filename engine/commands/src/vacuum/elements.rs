@@ -101,8 +101,8 @@ fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
     rows.into_iter().step_by(step.max(1)).collect()
 }
 
-/// Given the sorted elements with their counts, returns the most common ones in sort order, and a list of their frequencies
-/// followed by the minimum and maximum frequency.
+/// Given the sorted elements with their counts, returns the most common ones in sort order, and a list of their
+/// frequencies followed by the minimum and maximum frequency.
 fn most_common_elements<T: Copy>(
     runs: Vec<(T, usize)>,
     rows: f64,

@@ -246,9 +246,9 @@ pub(crate) fn set_default_partition(ddl: &Ddl<'_>, parent: Oid, table: Oid) -> P
     })
 }
 
-/// Fails if the default partition of `parent` has a row that belongs in the partition `added`. With `names_leaf`, the message names
-/// the leaf partition that contains the row, as PostgreSQL does for ATTACH. Otherwise it names the default partition,
-/// as for CREATE TABLE.
+/// Fails if the default partition of `parent` has a row that belongs in the partition `added`. With `names_leaf`, the
+/// message names the leaf partition that contains the row, as PostgreSQL does for ATTACH. Otherwise it names the
+/// default partition, as for CREATE TABLE.
 ///
 /// # Errors
 /// `23514` if there is such a row.
