@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use redoubt_buffer::{AccessHint, BlockNo, PinnedPage};
 use redoubt_error::PgResult;
-use redoubt_page::{Page, PageId};
+use redoubt_page::{Lsn, Page, PageId};
 use redoubt_txn::{Horizon, Snapshot, StatusPageMissing, Txn, VisibilityCache, XidState, XidVisibility};
 
 use crate::heap::Heap;
@@ -59,6 +59,10 @@ pub struct RowVersionScan<'a> {
     versions: Vec<Vec<u8>>,
     version_slots: Vec<PossiblyVisibleVersion>,
     filter: VersionFilter,
+    /// Whether each column is detoasted. `None` stands for all.
+    detoasted_columns: Option<Vec<bool>>,
+    /// Pages that have not changed after this LSN are skipped.
+    unchanged_since: Option<Lsn>,
 }
 
 /// Selects which of the possibly visible versions are returned.
@@ -88,6 +92,8 @@ impl<'a> RowVersionScan<'a> {
             versions,
             version_slots: Vec::new(),
             filter,
+            detoasted_columns: None,
+            unchanged_since: None,
         }
     }
 
@@ -110,6 +116,16 @@ impl<'a> RowVersionScan<'a> {
         }
     }
 
+    /// Restricts the scan to the pages that have changed after `lsn`.
+    pub fn with_pages_changed_after(self, lsn: Lsn) -> Self {
+        RowVersionScan { unchanged_since: Some(lsn), ..self }
+    }
+
+    /// Detoasts only the columns that `wanted` marks. The caller must not decode the others.
+    pub fn with_detoasted_columns(self, wanted: Vec<bool>) -> Self {
+        RowVersionScan { detoasted_columns: Some(wanted), ..self }
+    }
+
     /// Returns the next row, in the physical order of the roots.
     ///
     /// # Errors
@@ -129,6 +145,9 @@ impl<'a> RowVersionScan<'a> {
                 let pin = self.heap.pin_with_access(self.current_block, AccessHint::Once)?;
                 self.page.copy_from(&pin.read());
                 (self.current_block, self.next_slot) = (self.current_block + 1, 1);
+                if self.unchanged_since.is_some_and(|lsn| self.page.lsn() <= lsn) {
+                    self.next_slot = u16::MAX;
+                }
                 continue;
             }
             let root = self.next_slot;
@@ -165,18 +184,18 @@ impl<'a> RowVersionScan<'a> {
     /// Reads the possibly visible versions of a HOT chain, from `pin` or else from the scan's page, and returns whether
     /// the newest is live. Returns `None` if there are none, or if no chain starts in this slot.
     fn read_chain_versions(&mut self, pin: Option<&PinnedPage>, root: u16) -> PgResult<Option<bool>> {
-        let RowVersionScan { heap, txn, horizon, page, versions, version_slots: found, filter, .. } = self;
+        let RowVersionScan { heap, txn, horizon, page, versions, version_slots: found, filter, detoasted_columns, .. } = self;
         let mut copy_versions = |page: &Page| -> Result<(), StatusPageMissing> {
             found.clear();
             match (item(page, root), &*filter) {
                 (Item::Tuple(tuple), _) if tuple.has_flag(mask::HEAP_ONLY) => {}
                 (Item::Dead | Item::Unused, _) => {}
-                (_, VersionFilter::All) => possibly_visible_versions(page, root, txn, horizon, found)?,
+                (_, VersionFilter::All) => add_possibly_visible_versions(page, root, txn, horizon, found)?,
                 (_, VersionFilter::VisibleTo(snapshot)) => {
-                    versions_up_to_snapshot(page, root, snapshot, None, found)?
+                    add_versions_up_to_snapshot(page, root, snapshot, None, found)?
                 }
                 (_, VersionFilter::CreatedBefore(snapshot)) => {
-                    versions_up_to_snapshot(page, root, snapshot, Some(horizon), found)?
+                    add_versions_up_to_snapshot(page, root, snapshot, Some(horizon), found)?
                 }
             }
             if !found.is_empty() {
@@ -192,10 +211,18 @@ impl<'a> RowVersionScan<'a> {
             Some(pin) => copy_versions(&pin.read()),
             None => copy_versions(page),
         })?;
+        let is_wanted =
+            |column: usize| detoasted_columns.as_ref().is_none_or(|wanted| wanted.get(column) == Some(&true));
         let mut at = 0;
         while let Some(version) = found.get(at) {
-            let xmax = TupleRef::new(&versions[at]).expect("it was one").xmax();
-            match heap.detoast_row(&mut versions[at]) {
+            let row = &mut versions[at];
+            let tuple = TupleRef::new(row).expect("it was one");
+            let xmax = tuple.xmax();
+            let detoasted = match tuple.has_flag(mask::HAS_EXTERNAL) {
+                true => heap.detoast_columns(row, &is_wanted).map(|plain| *row = plain),
+                false => Ok(()),
+            };
+            match detoasted {
                 Ok(()) => at += 1,
                 // A new writer's horizon starts lower than the last one's, which may have vacuumed the TOAST storage
                 // but not yet the rows. No snapshot sees such a version.
@@ -214,9 +241,9 @@ impl<'a> RowVersionScan<'a> {
     }
 }
 
-/// Adds to `found` the version of a HOT chain that is visible to `snapshot`. With a `horizon`, it follows the earlier
+/// Appends the version of a HOT chain that is visible to `snapshot`. With a `horizon`, it is preceded by the earlier
 /// versions that some snapshot may still see.
-fn versions_up_to_snapshot(
+fn add_versions_up_to_snapshot(
     page: &Page,
     root: u16,
     snapshot: &Snapshot,
@@ -239,8 +266,8 @@ fn versions_up_to_snapshot(
     Ok(())
 }
 
-/// Adds to `found` the versions of a HOT chain that some snapshot may see.
-fn possibly_visible_versions(
+/// Appends the versions of a HOT chain that some snapshot may see.
+fn add_possibly_visible_versions(
     page: &Page,
     root: u16,
     txn: &Txn,
