@@ -24,9 +24,10 @@ use std::sync::Arc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{
     ArrayValue, Attribute, BitString, Datum, Dimension, EnumValue, Geometry, Inet, Interval, JsonPath,
-    JsonbValue, RecordValue, TidValue, TimeTz, TsQuery, TsVector, TupleDesc,
+    JsonbRef, JsonbValue, RecordValue, TidValue, TimeTz, TsQuery, TsVector, TupleDesc,
 };
 
+mod compound;
 pub(crate) mod compressed;
 mod encode;
 pub(crate) mod filter;
@@ -35,6 +36,7 @@ mod numeric;
 mod range;
 mod short;
 
+pub use compound::StoredArray;
 pub use encode::{encode, encode_if_short};
 use encode::{encode_nested, put_length_prefixed, put_tagged};
 use redoubt_page::put_varint;
@@ -101,32 +103,58 @@ pub fn decode_scaled_numeric(stored: &[u8]) -> Option<(i128, u32)> {
 }
 
 /// Appends `units * 10^-scale` as a stored `numeric` (tag included) with display scale `scale`. The scale must be at
-/// most 36, which allows for the product of two results of [`decode_scaled_numeric`].
+/// most 36.
 pub fn put_scaled_numeric(units: i128, scale: u32, out: &mut Vec<u8>) {
     assert!(scale <= 36, "{scale} decimals are more than a product has");
-    let written = put_numeric(out, |body| {
-        numeric::encode_scaled(units, scale, body);
-        Ok(())
-    });
-    written.expect("all units have a stored form");
+    let start = begin_length_prefixed(out);
+    numeric::encode_scaled(units, scale, out);
+    end_length_prefixed(out, start, TAG_NUMERIC);
 }
 
-/// Appends a `numeric`, writing its body directly to `out`. Its length nearly always fits in the one byte reserved for
-/// it.
-fn put_numeric(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> PgResult<()>) -> PgResult<()> {
-    out.extend([TAG_NUMERIC, 0]);
-    let start = out.len();
-    write(out)?;
-    let len = out.len() - start;
+/// Returns the bytes of a stored `jsonb` (tag included) without validating them, or `None` for any other value.
+#[inline]
+pub fn stored_jsonb(stored: &[u8]) -> Option<&[u8]> {
+    ValueReader::new(stored.strip_prefix(&[TAG_JSONB])?).read_length_prefixed().ok()
+}
+
+/// Validates bytes that [`stored_jsonb`] has returned.
+///
+/// # Errors
+/// `XX001` if the data is corrupt.
+pub fn check_jsonb(bytes: &[u8]) -> PgResult<()> {
+    if JsonbValue::is_valid(bytes) { Ok(()) } else { Err(corrupt_value_error("a jsonb")) }
+}
+
+/// Appends a part of a `jsonb` document as a stored value (tag included).
+#[inline]
+pub fn put_jsonb(value: JsonbRef<'_>, out: &mut Vec<u8>) {
+    let start = begin_length_prefixed(out);
+    value.write_stored(out);
+    end_length_prefixed(out, start, TAG_JSONB);
+}
+
+/// Leaves room for a tag and a short length, and returns the offset of the body that follows them.
+#[inline]
+fn begin_length_prefixed(out: &mut Vec<u8>) -> usize {
+    out.extend([0, 0]);
+    out.len()
+}
+
+/// Fills in the tag and the length of the body that has been appended from `start` on.
+#[inline]
+fn end_length_prefixed(out: &mut Vec<u8>, start: usize, tag: u8) {
+    let (end, len) = (out.len(), out.len() - start);
+    out[start - 2] = tag;
     if len < 0x80 {
         out[start - 1] = len as u8;
-    } else {
-        let body = out.split_off(start);
-        out.pop();
-        put_varint(out, len as u64);
-        out.extend(body);
+        return;
     }
-    Ok(())
+    put_varint(out, len as u64);
+    let (mut length, length_bytes) = ([0; 10], out.len() - end);
+    length[..length_bytes].copy_from_slice(&out[end..]);
+    out.pop();
+    out.copy_within(start..end, start - 1 + length_bytes);
+    out[start - 1..][..length_bytes].copy_from_slice(&length[..length_bytes]);
 }
 
 /// A cursor over stored values. Corrupt data causes an `XX001` error, never a panic.
@@ -186,10 +214,11 @@ impl<'a> ValueReader<'a> {
             TAG_TEXT => Datum::Text(decode_text(self.read_length_prefixed()?)?),
             TAG_BYTEA => Datum::Bytea(self.read_length_prefixed()?.into()),
             TAG_BIT => self.nested_reader()?.read_bit_string()?,
-            TAG_JSONB => match JsonbValue::from_bytes(self.read_length_prefixed()?) {
-                Some(value) => value.reserve_for_decoding().map(|()| Datum::Jsonb(Arc::new(value)))?,
-                None => return Err(corrupt_value_error("a jsonb")),
-            },
+            TAG_JSONB => {
+                let bytes = self.read_length_prefixed()?;
+                check_jsonb(bytes)?;
+                Datum::Jsonb(JsonbValue::from_valid_bytes(bytes)?)
+            }
             TAG_JSONPATH => {
                 let text = std::str::from_utf8(self.read_length_prefixed()?)
                     .map_err(|_| corrupt_value_error("a jsonpath"))?;
@@ -208,7 +237,6 @@ impl<'a> ValueReader<'a> {
             TAG_EXTENSION => self
                 .nested_reader()
                 .and_then(|mut body| Datum::from_extension_bytes(body.read_length_prefixed()?, body.rest))?,
-            TAG_ARRAY => self.nested_reader()?.read_array()?,
             TAG_RECORD => self.nested_reader()?.read_record()?,
             TAG_RANGE => Datum::Range(Arc::new(range::decode(self.nested_reader()?)?)),
             TAG_MULTIRANGE => Datum::Multirange(Arc::new(range::decode(self.nested_reader()?)?)),
@@ -309,6 +337,7 @@ impl<'a> ValueReader<'a> {
             .map(|_| if len == 0 { 0 } else { word.wrapping_shl(unused_word_bits(len)) })
     }
 
+    #[inline]
     fn read_varint(&mut self) -> PgResult<u64> {
         let mut value = 0;
         for shift in (0..63).step_by(7) {
@@ -325,6 +354,7 @@ impl<'a> ValueReader<'a> {
         usize::try_from(self.read_varint()?).map_err(|_| corrupt_value_error("a length beyond memory"))
     }
 
+    #[inline]
     fn read_oid(&mut self) -> PgResult<u32> {
         u32::try_from(self.read_varint()?).map_err(|_| corrupt_value_error("an OID beyond 32 bits"))
     }
@@ -339,6 +369,7 @@ impl<'a> ValueReader<'a> {
         self.take_bytes(len)
     }
 
+    #[inline]
     fn nested_reader(&mut self) -> PgResult<Self> {
         if self.depth == MAX_NESTING_DEPTH {
             return Err(corrupt_value_error("it is nested too deeply"));
@@ -366,52 +397,6 @@ impl<'a> ValueReader<'a> {
             return Err(corrupt_value_error("a bit string of the wrong length"));
         }
         Ok(Datum::Bit(Arc::new(BitString { len_bits, bytes: self.rest.into() })))
-    }
-
-    fn read_array(&mut self) -> PgResult<Datum> {
-        let elem_type = self.read_oid()?;
-        let ndim = self.read_varint()?;
-        if ndim > redoubt_functions::MAX_DIMENSIONS as u64 {
-            return Err(corrupt_value_error("too many dimensions"));
-        }
-        let mut array = ArrayValue::empty(elem_type);
-        let mut count = usize::from(ndim > 0);
-        for _ in 0..ndim {
-            let dim = Dimension {
-                len: i32::from_le_bytes(self.read_fixed_bytes()?),
-                lower_bound: i32::from_le_bytes(self.read_fixed_bytes()?),
-            };
-            let len = usize::try_from(dim.len).map_err(|_| corrupt_value_error("a negative dimension"))?;
-            count = count.checked_mul(len).ok_or_else(|| corrupt_value_error("too many elements"))?;
-            array.dims.push(dim);
-        }
-        // Every element has at least its tag.
-        if count > self.rest.len() {
-            return Err(corrupt_value_error("more elements than bytes"));
-        }
-        array.elems = (0..count).map(|_| self.read()).collect::<PgResult<_>>()?;
-        if !self.is_empty() {
-            return Err(corrupt_value_error("bytes behind an array's elements"));
-        }
-        Ok(Datum::Array(Arc::new(array)))
-    }
-
-    fn read_record(&mut self) -> PgResult<Datum> {
-        let type_oid = self.read_oid()?;
-        let count = self.read_len()?;
-        if count > self.rest.len() {
-            return Err(corrupt_value_error("more fields than bytes"));
-        }
-        let (mut attrs, mut fields) = (Vec::with_capacity(count), Vec::with_capacity(count));
-        for number in 1..=count {
-            let mut attr = Attribute::new(format!("f{number}"), self.read_oid()?);
-            attr.typmod = i32::from_le_bytes(self.read_fixed_bytes()?);
-            attr.dropped = attr.type_oid == 0;
-            attrs.push(attr);
-            fields.push(self.read()?);
-        }
-        let record = RecordValue { type_oid, desc: TupleDesc::new(attrs), fields: fields.into() };
-        Ok(Datum::Record(Arc::new(record)))
     }
 }
 

@@ -4,7 +4,6 @@
 
 use crate::query::*;
 use redoubt_functions::{Datum, Oid, compare};
-use std::sync::Arc;
 
 /// Whether two expressions are equal, so that one can be substituted for the other.
 pub fn exprs_equal(a: &Expr, b: &Expr) -> bool {
@@ -199,11 +198,9 @@ pub fn datums_identical(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
         (Float8(a), Float8(b)) => a.to_bits() == b.to_bits(),
         (Interval(a), Interval(b)) => a == b,
         (Numeric(a), Numeric(b)) => a == b && a.binary_header() == b.binary_header(),
-        (Jsonb(a), Jsonb(b)) => {
-            matches!((a.to_bytes(), b.to_bytes()), (Ok(a), Ok(b)) if a == b) || Arc::ptr_eq(a, b)
-        }
+        (Jsonb(a), Jsonb(b)) => a.as_bytes() == b.as_bytes(),
         (TsQuery(a), TsQuery(b)) => a.to_bytes() == b.to_bytes(),
-        (TsVector(a), TsVector(b)) => a.to_bytes() == b.to_bytes(),
+        (TsVector(a), TsVector(b)) => a.as_bytes() == b.as_bytes(),
         (Array(a), Array(b)) => {
             a.elem_type == b.elem_type
                 && a.dims == b.dims

@@ -145,7 +145,6 @@ by_reference! {
     Arc<ArrayValue>: Array, "array";
     RecordValue: Record, "record";
     crate::BitString: Bit, "bit";
-    crate::Jsonb: Jsonb, "jsonb";
     crate::JsonbValue: Jsonb, "jsonb";
     crate::JsonPath: JsonPath, "jsonpath";
 }
@@ -154,6 +153,20 @@ impl<'a> FromDatum<'a> for &'a crate::RangeValue {
     #[inline]
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
         datum.as_range().map(|value| &**value)
+    }
+}
+
+impl<'a> FromDatum<'a> for crate::JsonbRef<'a> {
+    #[inline]
+    fn from_datum(datum: &'a Datum) -> PgResult<Self> {
+        <&crate::JsonbValue>::from_datum(datum).map(crate::JsonbValue::root)
+    }
+}
+
+impl<'a> FromDatum<'a> for crate::Jsonb<'a> {
+    #[inline]
+    fn from_datum(datum: &'a Datum) -> PgResult<Self> {
+        crate::JsonbRef::from_datum(datum).map(crate::JsonbRef::view)
     }
 }
 
@@ -194,7 +207,8 @@ converted! {
     Numeric: value => Datum::Numeric(Arc::new(value));
     ArrayValue: value => Datum::Array(Arc::new(value));
     Arc<ArrayValue>: value => Datum::Array(value);
-    crate::Jsonb: value => value.check_limits().map(|()| crate::Jsonb::into_datum(value))?;
+    crate::JsonbValue: value => Datum::Jsonb(value);
+    crate::JsonbRef<'_>: value => Datum::Jsonb(value.to_value()?);
     crate::BitString: value => Datum::Bit(Arc::new(value));
     (): _value => Datum::Void;
 }

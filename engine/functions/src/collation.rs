@@ -253,7 +253,7 @@ impl ValueOrder {
                 collator.compare(self.strip_padding(a), self.strip_padding(b))
             }
             (Some(collator), Datum::Jsonb(a), Datum::Jsonb(b)) if collator.orders_citext_and_jsonb => {
-                a.compare_collated(b, Some(collator))
+                a.root().compare(b.root(), Some(collator))
             }
             (Some(collator), ..)
                 if collator.orders_citext_and_jsonb
@@ -372,7 +372,7 @@ impl ValueOrder {
             (Datum::Text(x), Datum::Text(y)) if x.ends_with(' ') || y.ends_with(' ') => {
                 Ok(self.for_element_or_field(env)?.compare(a, b))
             }
-            (Datum::Jsonb(a), Datum::Jsonb(b)) => Ok(a.compare_collated(b, jsonb_collator(env)?)),
+            (Datum::Jsonb(a), Datum::Jsonb(b)) => Ok(a.root().compare(b.root(), jsonb_collator(env)?)),
             _ => Ok(self.compare(a, b)),
         }
     }
@@ -398,7 +398,7 @@ impl ValueOrder {
             }
             (Datum::Jsonb(value), Some(collator)) if collator.orders_citext_and_jsonb => {
                 let mut key = Vec::new();
-                value.encode_key(Some(collator), &mut key);
+                value.root().encode_key(Some(collator), &mut key);
                 Some(Datum::Bytea(key.into()))
             }
             (Datum::Extension { .. }, Some(collator)) if collator.orders_citext_and_jsonb => {

@@ -56,7 +56,7 @@ fn cmp_slow_path(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
             key(a).cmp(&key(b))
         }
         (Datum::Bit(a), Datum::Bit(b)) => a.bytes.cmp(&b.bytes).then(a.len_bits.cmp(&b.len_bits)),
-        (Datum::Jsonb(a), Datum::Jsonb(b)) => a.compare(b),
+        (Datum::Jsonb(a), Datum::Jsonb(b)) => a.root().compare(b.root(), None),
         // These types have no ordering in SQL, but the planner tests whether two constants are identical.
         (Datum::JsonPath(a), Datum::JsonPath(b)) => a.to_exact_text().cmp(&b.to_exact_text()),
         (Datum::Geometry(a), Datum::Geometry(b)) => a.bitwise_key().cmp(&b.bitwise_key()),
@@ -194,17 +194,17 @@ fn cmp_elems(elem_type: Oid, a: &[Datum], b: &[Datum]) -> Ordering {
 
 /// Compares rows by their non-dropped columns. The executor has checked that the column types match.
 fn cmp_records(a: &crate::RecordValue, b: &crate::RecordValue) -> Ordering {
-    let live = |record: &'_ crate::RecordValue| -> Vec<usize> {
-        (0..record.fields.len()).filter(|&at| !record.desc.attrs[at].dropped).collect()
-    };
-    let (left, right) = (live(a), live(b));
-    for (&i, &j) in left.iter().zip(&right) {
-        let order = cmp(a.desc.attrs[i].type_oid, &a.fields[i], &b.fields[j]);
-        if order.is_ne() {
-            return order;
+    let [mut left, mut right] =
+        [a, b].map(|record| record.desc.attrs.iter().zip(&record.fields).filter(|(attr, _)| !attr.dropped));
+    loop {
+        match (left.next(), right.next()) {
+            (Some((attr, a)), Some((_, b))) => match cmp(attr.type_oid, a, b) {
+                Ordering::Equal => {}
+                order => return order,
+            },
+            (a, b) => return a.is_some().cmp(&b.is_some()),
         }
     }
-    left.len().cmp(&right.len())
 }
 
 impl crate::TimeTz {
@@ -256,9 +256,9 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
         Datum::Bytea(value) => value.hash(state),
         Datum::Extension { key_bytes, bytes } => bytes[..*key_bytes as usize].hash(state),
         Datum::Bit(value) => value.hash(state),
-        Datum::TsVector(value) => value.sort_key().hash(state),
+        Datum::TsVector(value) => value.as_bytes().hash(state),
         Datum::TsQuery(value) => value.sort_key().hash(state),
-        Datum::Jsonb(value) => state.write_u64(value.hash(crate::hash::HashWidth::Bits64(0))),
+        Datum::Jsonb(value) => state.write_u64(value.root().hash(crate::hash::HashWidth::Bits64(0))),
         // These types have no hashable equality.
         Datum::JsonPath(_) | Datum::Geometry(_) => {}
         Datum::Range(value) | Datum::Multirange(value) => crate::range::hash(value, state),

@@ -71,7 +71,7 @@ pub enum Datum {
     /// A `bit` or `varbit` value.
     Bit(Arc<BitString>),
     /// A `jsonb` value.
-    Jsonb(Arc<JsonbValue>),
+    Jsonb(JsonbValue),
     /// A `jsonpath` value.
     JsonPath(Arc<JsonPath>),
     /// `point`, `lseg`, `line`, `box`, `path`, `polygon` and `circle`
@@ -273,9 +273,9 @@ impl Datum {
             Datum::Range(value) | Datum::Multirange(value) => {
                 ARC_OVERHEAD_BYTES + size_of::<RangeValue>() + value.payload_bytes()
             }
-            Datum::Jsonb(value) => ARC_OVERHEAD_BYTES + value.original_form_bytes(),
+            Datum::Jsonb(value) => ARC_OVERHEAD_BYTES + value.as_bytes().len(),
             Datum::Geometry(value) => ARC_OVERHEAD_BYTES + geometry_bytes(value),
-            Datum::TsVector(value) => ARC_OVERHEAD_BYTES + tsvector_bytes(value),
+            Datum::TsVector(value) => ARC_OVERHEAD_BYTES + size_of::<TsVector>() + value.heap_bytes(),
             Datum::TsQuery(value) => ARC_OVERHEAD_BYTES + value.node_count() * TREE_NODE_BYTES,
             Datum::JsonPath(value) => ARC_OVERHEAD_BYTES + jsonpath_bytes(value),
             _ => 0,
@@ -352,14 +352,6 @@ fn geometry_bytes(value: &Geometry) -> usize {
         }
         _ => size_of::<Geometry>(),
     }
-}
-
-#[inline(never)]
-fn tsvector_bytes(value: &TsVector) -> usize {
-    let lexemes = value.lexemes.iter();
-    let bytes =
-        lexemes.map(|lexeme| size_of_val(lexeme) + lexeme.text.len() + size_of_val(&lexeme.positions[..]));
-    size_of::<TsVector>() + bytes.sum::<usize>()
 }
 
 fn total_size_bytes(values: &[Datum]) -> usize {

@@ -76,7 +76,7 @@ impl Geometry {
     /// The inverse of [`Geometry::to_kind_and_coordinates`]. Returns `None` if the numbers do not fit the kind.
     pub fn from_kind_and_coordinates(kind: u8, numbers: &[f64]) -> Option<Self> {
         let (pairs, rest) = numbers.as_chunks::<2>();
-        let points: Vec<_> = pairs.iter().map(|[x, y]| Point { x: *x, y: *y }).collect();
+        let points: smallvec::SmallVec<[_; 2]> = pairs.iter().map(|[x, y]| Point { x: *x, y: *y }).collect();
         if kind == 2 {
             return Some(Geometry::Line(numbers.try_into().ok()?));
         }
@@ -84,8 +84,8 @@ impl Geometry {
             (0, [point], []) => Some(Geometry::Point(*point)),
             (1, [a, b], []) => Some(Geometry::Lseg([*a, *b])),
             (3, [high, low], []) => Some(Geometry::Box([*high, *low])),
-            (4 | 5, [_, ..], []) => Some(Geometry::Path { closed: kind == 5, points }),
-            (6, [_, ..], []) => Some(Geometry::Polygon(points)),
+            (4 | 5, [_, ..], []) => Some(Geometry::Path { closed: kind == 5, points: points.into_vec() }),
+            (6, [_, ..], []) => Some(Geometry::Polygon(points.into_vec())),
             (7, [center], [radius]) => Some(Geometry::Circle(*center, *radius)),
             _ => None,
         }

@@ -4,7 +4,7 @@
 use crate::args::{arg, builtins};
 use crate::catalog_types::acl_hash_input;
 use crate::collation::type_for_hashing;
-use crate::jsonb::Jsonb;
+use crate::jsonb::JsonbRef;
 use crate::numeric::Numeric;
 use crate::range::io::{flag, span_flags};
 use crate::range::{Bound, Span};
@@ -38,7 +38,7 @@ impl HashWidth {
 #[derive(Clone, Copy)]
 struct HashContext<'a> {
     env: &'a dyn Env,
-    jsonb_hash_fn: fn(&Jsonb, HashWidth) -> u64,
+    jsonb_hash_fn: fn(JsonbRef<'_>, HashWidth) -> u64,
     /// Whether a nested domain over `char(n)` or `oidvector` is hashed as its base type. Up to volume format 7 it was
     /// not.
     recognizes_domains: bool,
@@ -46,7 +46,7 @@ struct HashContext<'a> {
 
 impl HashContext<'_> {
     fn new(env: &dyn Env) -> HashContext<'_> {
-        HashContext { env, jsonb_hash_fn: Jsonb::hash, recognizes_domains: true }
+        HashContext { env, jsonb_hash_fn: |value, width| value.hash(width), recognizes_domains: true }
     }
 
     /// Hashes an element of an array or a field of a row.
@@ -316,7 +316,7 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: HashContext<'_>, width: HashW
         Datum::Text(value) => hash_bytes(value.as_bytes(), width),
         Datum::Bytea(value) => hash_bytes(value, width),
         Datum::Extension { key_bytes, bytes } => hash_bytes(&bytes[..*key_bytes as usize], width),
-        Datum::Jsonb(value) => (parts.jsonb_hash_fn)(value, width),
+        Datum::Jsonb(value) => (parts.jsonb_hash_fn)(value.root(), width),
         Datum::Array(value) if type_oid == types::OIDVECTOR => {
             let mut bytes = Vec::with_capacity(value.elems.len() * 4);
             for elem in &value.elems {
@@ -358,7 +358,11 @@ fn hash64(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datu
 fn legacy_hash_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     hash_with_seed(
         0,
-        HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::legacy_hash, recognizes_domains: false },
+        HashContext {
+            env: ctx.env,
+            jsonb_hash_fn: |value, width| value.legacy_hash(width),
+            recognizes_domains: false,
+        },
         ctx,
         args,
     )

@@ -24,6 +24,8 @@ use redoubt_error::{PgError, PgResult};
 pub struct JsonPath {
     /// Whether the path is in lax mode, where arrays are unwrapped and structural errors are ignored.
     pub(crate) is_lax: bool,
+    /// Whether the path calls `.keyvalue()`, which shows the offsets of objects.
+    has_keyvalue: bool,
     pub(crate) expr: StepChain,
 }
 
@@ -219,7 +221,11 @@ impl Method {
 impl JsonPath {
     /// Returns the path `$."key"`.
     pub fn for_member(key: &str) -> Self {
-        JsonPath { is_lax: true, expr: StepChain(vec![Step::Root, Step::Key(key.into())]) }
+        JsonPath {
+            is_lax: true,
+            has_keyvalue: false,
+            expr: StepChain(vec![Step::Root, Step::Key(key.into())]),
+        }
     }
 
     /// Reads the text form.

@@ -98,7 +98,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
             encode_bytes(&value.bytes, out);
             out.extend_from_slice(&value.len_bits.to_be_bytes());
         }
-        Datum::Jsonb(value) => value.encode_key(None, out),
+        Datum::Jsonb(value) => value.root().encode_key(None, out),
         Datum::TsVector(value) => value.encode_key(out),
         Datum::TsQuery(value) => value.encode_key(out),
         Datum::Array(value) => encode_array(type_oid, value, out)?,

@@ -80,7 +80,7 @@ pub use gist::{DISTANCE_STRATEGY, GistClass, InsertPenalty, SpaceFillingCurveFn,
 pub use hash::{hash_float, hash_words};
 pub use io::functions::type_of_io_function;
 pub use jsonb::assign::assign_jsonb;
-pub use jsonb::{Jsonb, JsonbValue};
+pub use jsonb::{Jsonb, JsonbRef, JsonbValue};
 pub use jsonpath::JsonPath;
 pub use network::inet::Inet;
 pub use plain_env::PlainEnv;

@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// The size of the length word that PostgreSQL includes in every string's size.
 const VARLENA_HEADER_BYTES: usize = 4;
-/// The most memory that a decoded `jsonb` value may take.
+/// The most memory that the parts of a `jsonb` value may take while it is being built.
 const MAX_JSONB_BYTES: usize = 1 << 30;
 
 fn out_of_memory_error(bytes: usize) -> PgError {

@@ -8,6 +8,9 @@ pub(crate) mod io;
 pub(crate) mod math;
 pub(crate) mod ops;
 mod product;
+mod scaled;
+
+pub use scaled::{MAX_INTEGER_SCALE, power_of_ten};
 
 use redoubt_error::{PgError, PgResult, code};
 use smallvec::SmallVec;
@@ -326,7 +329,7 @@ impl Numeric {
 
 impl From<i64> for Numeric {
     fn from(value: i64) -> Self {
-        Self::from_u128(value < 0, u128::from(value.unsigned_abs()))
+        Self::from_scaled_integer(value.into(), 0)
     }
 }
 
@@ -338,32 +341,20 @@ impl From<i32> for Numeric {
 
 impl From<i128> for Numeric {
     fn from(value: i128) -> Self {
-        Self::from_u128(value < 0, value.unsigned_abs())
+        Self::from_scaled_integer(value, 0)
     }
 }
 
 impl Numeric {
-    fn from_u128(negative: bool, mut rest: u128) -> Self {
-        let mut digits = Digits::new();
-        // Most numbers fit a machine word, which divides much faster.
-        while rest > u128::from(u64::MAX) {
-            digits.push((rest % BASE as u128) as i16);
-            rest /= BASE as u128;
-        }
-        let mut rest = rest as u64;
-        while rest != 0 {
-            digits.push((rest % BASE as u64) as i16);
-            rest /= BASE as u64;
-        }
-        digits.reverse();
-        let weight = digits.len() as i32 - 1;
-        Self::from_parts(negative, weight, 0, digits)
-    }
-
     /// The value rounded to an integer, if it fits.
     pub(crate) fn to_i128(&self) -> Option<i128> {
         if !self.is_finite() {
             return None;
+        }
+        if self.dscale == 0
+            && let Some(whole) = self.to_scaled_i64()
+        {
+            return Some(whole.into());
         }
         let rounded = self.clone().rounded(0);
         if rounded.weight > 10 {
@@ -418,110 +409,5 @@ impl Hash for Numeric {
             self.weight.hash(state);
             self.digits.hash(state);
         }
-    }
-}
-
-impl Numeric {
-    /// Returns `(units, scale)` such that the number equals `units * 10^-scale` and `scale` is its display scale.
-    /// Returns `None` if either would be too large.
-    pub(crate) fn to_scaled_integer(&self) -> Option<(i128, i32)> {
-        let last_weight = self.weight - self.digits.len() as i32 + 1;
-        if !(0..=24).contains(&self.dscale) || self.digits.len() > 6 || self.weight > 5 || last_weight < -6 {
-            return None;
-        }
-        if let Some(units) = self.to_scaled_i64() {
-            return Some((units.into(), self.dscale));
-        }
-        let whole = self.digits.iter().fold(0i128, |value, digit| value * BASE as i128 + i128::from(*digit));
-        let shift = last_weight * DEC_DIGITS + self.dscale;
-        let units = if shift >= 0 {
-            whole.checked_mul(10i128.checked_pow(shift as u32)?)?
-        } else {
-            // The digits below the scale are zeros.
-            whole / 10i128.pow(shift.unsigned_abs())
-        };
-        Some((if self.kind == Kind::Negative { -units } else { units }, self.dscale))
-    }
-
-    /// Returns the number as a multiple of `10^-dscale`. Returns `None` if it is not finite, or has too many digits to
-    /// be computed in 64 bits.
-    #[inline(always)]
-    pub(crate) fn to_scaled_i64(&self) -> Option<i64> {
-        const POWERS_OF_TEN: [i64; 10] =
-            [1, 10, 100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000, 1_000_000_000];
-        let append = |high: i64, digit: i16| high * i64::from(BASE) + i64::from(digit);
-        let (whole, digit_count) = match self.digits[..] {
-            [] => (0, 0),
-            [a] => (i64::from(a), 1),
-            [a, b] => (append(a.into(), b), 2),
-            [a, b, c] => (append(append(a.into(), b), c), 3),
-            [a, b, c, d] => (append(append(append(a.into(), b), c), d), 4),
-            _ => return None,
-        };
-        let last_weight = i64::from(self.weight) + 1 - digit_count;
-        // The digits below the scale are zeros, and division by a constant compiles to a multiplication.
-        let units = match last_weight * i64::from(DEC_DIGITS) + i64::from(self.dscale) {
-            -3 => whole / 1000,
-            -2 => whole / 100,
-            -1 => whole / 10,
-            shift => whole.checked_mul(*POWERS_OF_TEN.get(usize::try_from(shift).ok()?)?)?,
-        };
-        match self.kind {
-            Kind::Positive => Some(units),
-            Kind::Negative => units.checked_neg(),
-            Kind::NegInf | Kind::PosInf | Kind::NaN => None,
-        }
-    }
-
-    /// Returns the number `units * 10^-scale`, with `scale` as its display scale.
-    pub(crate) fn from_scaled_integer(units: i128, scale: i32) -> Self {
-        // Shift by powers of ten to a whole number of base-10000 digits.
-        let padding = (-scale).rem_euclid(DEC_DIGITS);
-        let factor = 10i128.pow(padding as u32);
-        let weight_shift = (scale + padding) / DEC_DIGITS;
-        let mut value = match units.checked_mul(factor) {
-            Some(units) => Numeric::from(units),
-            None => Numeric::from(units).mul_finite(&Numeric::from(factor)),
-        };
-        if !value.digits.is_empty() {
-            value.weight -= weight_shift;
-        }
-        value.dscale = scale;
-        value
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn scaled_integers_round_trip() {
-        for text in [
-            "0",
-            "0.00",
-            "1",
-            "-1.5",
-            "123456789.123456789",
-            "10000",
-            "0.0001",
-            "-99999999.0000",
-            "1e20",
-            "0.25",
-            "0.125",
-            "7.0",
-            "9999999999999999.00",
-            "9999999999999999.000",
-        ] {
-            let number = crate::numeric::io::parse(text).unwrap();
-            let (units, scale) = number.to_scaled_integer().unwrap();
-            let back = Numeric::from_scaled_integer(units, scale);
-            assert_eq!(back.to_string(), number.to_string());
-            assert_eq!(back, number);
-        }
-        assert_eq!(
-            Numeric::from_scaled_integer(i128::MAX, 3).to_string(),
-            "170141183460469231731687303715884105.727"
-        );
     }
 }

@@ -62,23 +62,31 @@ pub(super) fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgR
             out.extend(value.sort_order.to_le_bytes());
         }
         Datum::Text(value) => reserve_output(out, value.len()).map(|()| put_text(value, 0, out))?,
-        Datum::Bytea(value) => {
-            reserve_output(out, value.len()).map(|()| put_length_prefixed(out, TAG_BYTEA, value))?
+        Datum::Bytea(value) => put_bytes(out, TAG_BYTEA, value)?,
+        Datum::Jsonb(value) => put_bytes(out, TAG_JSONB, value.as_bytes())?,
+        Datum::TsVector(value) => put_bytes(out, TAG_TSVECTOR, value.as_bytes())?,
+        Datum::Numeric(value) => {
+            let start = begin_length_prefixed(out);
+            numeric::encode(value, out)?;
+            end_length_prefixed(out, start, TAG_NUMERIC);
         }
-        Datum::Numeric(value) => put_numeric(out, |body| numeric::encode(value, body))?,
         other => {
             if depth == MAX_NESTING_DEPTH {
                 let message =
                     format!("values nested more than {MAX_NESTING_DEPTH} levels deep cannot be stored");
                 return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
             }
-            let mut body = Vec::new();
-            let tag = encode_body(other, &mut body, depth)?;
-            reserve_output(out, body.len())?;
-            put_length_prefixed(out, tag, &body);
+            let start = begin_length_prefixed(out);
+            let tag = encode_body(other, out, depth).inspect_err(|_| out.truncate(start - 2))?;
+            reserve_output(out, 0)?;
+            end_length_prefixed(out, start, tag);
         }
     }
     Ok(())
+}
+
+fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) -> PgResult<()> {
+    reserve_output(out, bytes.len()).map(|()| put_length_prefixed(out, tag, bytes))
 }
 
 /// Reserves `more_bytes` in `out`, and fails if that would exceed the memory limit. The output can be far larger than
@@ -100,26 +108,20 @@ pub(super) fn reserve_output(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<(
     }
 }
 
-/// Encodes the body of a compound value into `body`, and returns its tag.
+/// Appends the body of a compound value to `body`, and returns its tag.
 pub(super) fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgResult<u8> {
     match datum {
         Datum::Bit(value) => {
             put_varint(body, u64::from(value.len_bits));
+            reserve_output(body, value.bytes.len())?;
             body.extend_from_slice(&value.bytes);
             Ok(TAG_BIT)
         }
         Datum::Extension { key_bytes, bytes } => {
             put_varint(body, u64::from(*key_bytes));
+            reserve_output(body, bytes.len())?;
             body.extend_from_slice(bytes);
             Ok(TAG_EXTENSION)
-        }
-        Datum::Jsonb(value) => {
-            body.extend_from_slice(&value.stored_form()?);
-            Ok(TAG_JSONB)
-        }
-        Datum::TsVector(value) => {
-            body.extend(value.to_bytes());
-            Ok(TAG_TSVECTOR)
         }
         Datum::TsQuery(value) => {
             body.extend(value.to_bytes());

@@ -167,6 +167,7 @@ impl<'a> ValueReader<'a> {
             TAG_TIMESTAMPTZ => overwrite!(to, TimestampTz, i64::from_le_bytes(self.read_fixed_bytes()?)),
             TAG_UUID => overwrite!(to, Uuid, self.read_fixed_bytes()?),
             TAG_NUMERIC => decode_numeric_into(self.read_length_prefixed()?, to)?,
+            TAG_ARRAY => self.nested_reader()?.read_array_into(to)?,
             _ => to.set(self.read_uncommon_type(tag)?),
         }
         Ok(())
@@ -213,6 +214,14 @@ mod tests {
         samples.extend((3..=17).map(|bytes| Datum::text(&"aébcdefghijklmnopq"[..bytes])));
         for text in ["0", "0.00", "-1.5", "NaN", "-Infinity", "1e300", &"7".repeat(248), &"7".repeat(300)] {
             samples.push(io::input(types::NUMERIC, -1, text, &PlainEnv::default())?);
+        }
+        for (type_oid, text) in [
+            (types::INT4_ARRAY, "{}"),
+            (types::INT4_ARRAY, "[0:1][2:3]={{1,NULL},{3,4}}"),
+            (types::TEXT_ARRAY, "{a}"),
+            (types::TEXT_ARRAY, &format!("{{{}b}}", "abc,".repeat(5000))),
+        ] {
+            samples.push(io::input(type_oid, -1, text, &PlainEnv::default())?);
         }
         for (first, second) in samples.iter().flat_map(|a| samples.iter().map(move |b| (a, b))) {
             let mut bytes = Vec::new();

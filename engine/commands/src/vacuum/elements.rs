@@ -45,13 +45,13 @@ fn have_element_type(values: &[&Datum], element: Oid) -> bool {
 
 fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<StatisticsSlot> {
     let arrays = values.iter().filter_map(|value| match value {
-        Datum::Array(array) => Some(&array.elems[..]),
+        Datum::Array(array) => Some(array.elems.iter()),
         _ => None,
     });
     let arrays = downsample(arrays.collect());
     let (mut all, mut counts) = (Vec::new(), Vec::new());
     for array in &arrays {
-        let mut distinct = Vec::from_iter(array.iter().filter(|value| !value.is_null()));
+        let mut distinct = Vec::from_iter(array.clone().filter(|value| !value.is_null()));
         distinct.sort_by(|a, b| compare::cmp(element, a, b));
         distinct.dedup_by(|a, b| compare::eq(element, a, b));
         counts.push(distinct.len());
@@ -64,7 +64,9 @@ fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: u
         .chunk_by(|a, b| compare::eq(element, a, b))
         .filter(|run| super::extended::fits_size_limit(run[0]));
     let common = most_common_elements(runs.collect(), rows, target).map(|(elements, mut shares)| {
-        shares.push(arrays.iter().filter(|array| array.iter().any(Datum::is_null)).count() as f64 / rows);
+        shares.push(
+            arrays.iter().filter(|array| array.as_slice().iter().any(Datum::is_null)).count() as f64 / rows,
+        );
         let elements = ArrayValue::from_elems(element, elements.into_iter().cloned().collect());
         StatisticsSlot::new(STAKIND_MCELEM, equal, Some(shares), Some(elements))
     });
@@ -78,11 +80,11 @@ fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: u
 
 fn lexeme_statistics_slot(values: &[&Datum], target: usize) -> Option<StatisticsSlot> {
     let vectors = values.iter().filter_map(|value| match value {
-        Datum::TsVector(vector) => Some(&vector.lexemes[..]),
+        Datum::TsVector(vector) => Some(vector.lexemes()),
         _ => None,
     });
     let vectors = downsample(vectors.collect());
-    let mut all = Vec::from_iter(vectors.iter().copied().flatten().map(|lexeme| &*lexeme.text));
+    let mut all = Vec::from_iter(vectors.iter().cloned().flatten().map(|lexeme| lexeme.text()));
     all.sort_unstable_by_key(|text| (text.len(), *text));
     let (lexemes, shares) =
         most_common_elements(all.chunk_by(|a, b| a == b).collect(), vectors.len() as f64, target)?;
@@ -90,7 +92,7 @@ fn lexeme_statistics_slot(values: &[&Datum], target: usize) -> Option<Statistics
     Some(StatisticsSlot::new(STAKIND_MCELEM, TEXT_EQ_OPERATOR, Some(shares), Some(lexemes)))
 }
 
-fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
+fn downsample<T: ExactSizeIterator>(rows: Vec<T>) -> Vec<T> {
     let step = rows.iter().map(|row| row.len()).sum::<usize>().div_ceil(MAX_SORTED_ELEMENTS);
     rows.into_iter().step_by(step.max(1)).collect()
 }

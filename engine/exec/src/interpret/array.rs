@@ -3,7 +3,7 @@
 use super::Interpreter;
 use super::elements::{ArrayCache, compare_with_elements};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{ArrayValue, CallContext, Datum, Dimension, Jsonb, fixed_length_array_element};
+use redoubt_functions::{ArrayValue, CallContext, Datum, Dimension, JsonbRef, fixed_length_array_element};
 use redoubt_plan::Slot;
 use redoubt_plan::program::{ArrayCast, ArrayOp, SubscriptOp};
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub fn eval_subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum
                 _ => Ok(Datum::Null),
             };
         }
-        Datum::Jsonb(value) => return jsonb_subscript(value, op, value_of),
+        Datum::Jsonb(value) => return jsonb_subscript(value.root(), op, value_of),
         _ if op.slice => return Err(fixed_length_slice_error()),
         fixed => {
             return match op.indexes[..] {
@@ -109,13 +109,14 @@ pub fn eval_subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum
 
 /// Evaluates `j['a'][0]`. Returns NULL if the path does not exist.
 fn jsonb_subscript<'v>(
-    value: &Jsonb,
+    value: JsonbRef<'_>,
     op: &SubscriptOp,
     value_of: impl Fn(Slot) -> &'v Datum,
 ) -> PgResult<Datum> {
     let mut found = value;
     for (_, index) in &op.indexes {
         let part = match index.map(&value_of) {
+            Some(Datum::Int4(index)) if found.is_array() => found.element(*index),
             Some(Datum::Int4(index)) => found.follow_path_step(&index.to_string()),
             Some(Datum::Text(key)) => found.follow_path_step(key),
             _ => None,
@@ -123,7 +124,7 @@ fn jsonb_subscript<'v>(
         let Some(part) = part else { return Ok(Datum::Null) };
         found = part;
     }
-    Ok(found.clone().into_datum())
+    found.to_value().map(Datum::Jsonb)
 }
 
 /// Returns the `0A000` error for slicing a fixed-length array, with PostgreSQL's message.

@@ -1,8 +1,9 @@
 //! Assignments to part of a value: an element, a slice or a field.
 
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::FromDatum;
 use redoubt_functions::{
-    ArrayValue, Datum, Env, Jsonb, RecordValue, assign_element, assign_fixed_element, assign_jsonb,
+    ArrayValue, Datum, Env, JsonbRef, RecordValue, assign_element, assign_fixed_element, assign_jsonb,
     assign_slice,
 };
 use redoubt_plan::Slot;
@@ -141,13 +142,6 @@ pub fn store_in_jsonb<'k>(
             _ => return Err(null_subscript_error("jsonb")),
         }
     }
-    let json = |value: &Datum| match value {
-        Datum::Null => Ok(None),
-        Datum::Jsonb(value) => Ok(Some(value.clone())),
-        other => Err(other.type_mismatch_error("jsonb")),
-    };
-    let (old, new) = (json(old)?, json(new)?);
-    let new = new.map_or(Jsonb::Null, |new| Jsonb::clone(&new));
-    let changed = assign_jsonb(old.as_deref().map(|old| &**old), &path, starts_with_index, new)?;
-    Ok(changed.into_datum())
+    let (old, new) = (Option::<JsonbRef<'_>>::from_datum(old)?, Option::from_datum(new)?);
+    assign_jsonb(old, &path, starts_with_index, new).map(Datum::Jsonb)
 }

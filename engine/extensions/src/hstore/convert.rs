@@ -6,7 +6,7 @@ use crate::definition::ExtensionDefinition;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{IntoDatum, arg};
 use redoubt_functions::{
-    ArrayValue, CallContext, Datum, Dimension, Env, Jsonb, RecordValue, ScalarFn, io, types,
+    ArrayValue, CallContext, Datum, Dimension, Env, JsonbRef, RecordValue, ScalarFn, io, types,
 };
 
 pub(super) fn define_objects(x: &mut ExtensionDefinition) {
@@ -114,7 +114,7 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// Converts an `hstore` to JSON text. If `loose` is true, values that look like numbers or booleans become JSON numbers
 /// or booleans.
 pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<String> {
-    let quoted = |text: &str| io::output_string(&Jsonb::String(text.into()).into_datum(), types::JSONB, env);
+    let quoted = |text: &str| io::output_string(&JsonbRef::string(text).into_datum()?, types::JSONB, env);
     let is_number = |text: &str| -> PgResult<bool> {
         Ok(text.bytes().all(|c| c.is_ascii_digit() || b"+-.eE".contains(&c))
             && redoubt_error::propagate_transient_error(io::input(types::JSON, -1, text, env))?.is_ok())

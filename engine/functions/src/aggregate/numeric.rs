@@ -2,7 +2,7 @@
 //! the smaller integers: exact sums of values and of squares.
 
 use crate::aggregate::{AggState, CombineFnTable, FinalFnTable, InternalState, TransitionFnTable};
-use crate::numeric::{Kind, Numeric};
+use crate::numeric::{Kind, Numeric, power_of_ten};
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult};
 
@@ -47,54 +47,57 @@ impl InternalState for NumericSums {
 /// integer are added to a separate `Numeric`.
 #[derive(Clone, Default)]
 struct ExactSum {
-    scale: i32,
+    scale: u32,
     scaled_sum: i128,
     overflow_sum: Option<Numeric>,
 }
 
 impl ExactSum {
     fn add(&mut self, value: &Numeric, negate: bool) {
-        if let Some((units, scale)) = value.to_scaled_integer()
-            && self.align_scale(scale)
-        {
-            let shifted = match self.scale - scale {
-                0 => Some(units),
-                shift => units.checked_mul(10i128.pow(shift as u32)),
-            };
-            let shifted = shifted.map(|units| if negate { -units } else { units });
-            if let Some(sum) = shifted.and_then(|units| self.scaled_sum.checked_add(units)) {
-                self.scaled_sum = sum;
-                return;
+        match value.to_scaled_integer() {
+            Some((units, scale)) => self.add_scaled(if negate { -units } else { units }, scale),
+            None if negate => self.add_overflow(value.clone().negated()),
+            None => self.add_overflow(value.clone()),
+        }
+    }
+
+    fn add_square(&mut self, value: &Numeric, negate: bool) {
+        match value.to_scaled_i64().map(i128::from).zip(u32::try_from(2 * value.dscale).ok()) {
+            Some((units, scale)) => self.add_scaled(if negate { -units } else { units } * units, scale),
+            None => self.add(&value.mul_finite(value), negate),
+        }
+    }
+
+    /// Adds a scaled integer. If the sum would exceed 128 bits, it starts again from that integer.
+    #[inline]
+    fn add_scaled(&mut self, units: i128, scale: u32) {
+        let common = self.scale.max(scale);
+        let raise = |units: i128, from: u32| match common - from {
+            0 => Some(units),
+            by => units.checked_mul(power_of_ten(by)?),
+        };
+        match raise(self.scaled_sum, self.scale).and_then(|sum| sum.checked_add(raise(units, scale)?)) {
+            Some(sum) => (self.scaled_sum, self.scale) = (sum, common),
+            None => {
+                self.add_overflow(Numeric::from_scaled_integer(self.scaled_sum, self.scale as i32));
+                (self.scaled_sum, self.scale) = (units, scale);
             }
         }
-        let value = if negate { value.clone().negated() } else { value.clone() };
+    }
+
+    fn add_overflow(&mut self, value: Numeric) {
         self.overflow_sum = Some(match &self.overflow_sum {
             Some(rest) => rest.add_finite(&value),
             None => value,
         });
     }
 
-    /// Raises the sum's scale to at least `scale`, so that a value of that scale can be added. Returns false if
-    /// rescaling the sum or that value would exceed 128 bits.
-    fn align_scale(&mut self, scale: i32) -> bool {
-        if scale <= self.scale {
-            return self.scale - scale <= 18;
-        }
-        let shift = scale - self.scale;
-        let factor = if shift <= 18 { Some(10i128.pow(shift as u32)) } else { None };
-        match factor.and_then(|factor| self.scaled_sum.checked_mul(factor)) {
-            Some(units) => {
-                self.scaled_sum = units;
-                self.scale = scale;
-                true
-            }
-            None => false,
-        }
-    }
-
     fn to_numeric(&self) -> Numeric {
-        let units = Numeric::from_scaled_integer(self.scaled_sum, self.scale);
-        self.overflow_sum.as_ref().map_or(units.clone(), |rest| rest.add_finite(&units))
+        let units = Numeric::from_scaled_integer(self.scaled_sum, self.scale as i32);
+        match &self.overflow_sum {
+            Some(rest) => rest.add_finite(&units),
+            None => units,
+        }
     }
 }
 
@@ -117,7 +120,7 @@ impl NumericSums {
     fn add(&mut self, value: &Numeric) {
         // The values of a column usually have the same scale, and fit in 64 bits.
         if value.dscale == self.max_scale
-            && value.dscale == self.sum.scale
+            && value.dscale == self.sum.scale as i32
             && self.sum_of_squares.is_none()
             && let Some(units) = value.to_scaled_i64()
             && let Some(sum) = self.sum.scaled_sum.checked_add(units.into())
@@ -144,7 +147,7 @@ impl NumericSums {
         self.count += 1;
         self.sum.add(value, false);
         if let Some(squares) = &mut self.sum_of_squares {
-            squares.add(&value.mul_finite(value), false);
+            squares.add_square(value, false);
         }
     }
 
@@ -171,7 +174,7 @@ impl NumericSums {
         }
         self.sum.add(value, true);
         if let Some(squares) = &mut self.sum_of_squares {
-            squares.add(&value.mul_finite(value), true);
+            squares.add_square(value, true);
         }
         true
     }

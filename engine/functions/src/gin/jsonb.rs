@@ -34,17 +34,22 @@ pub(super) enum JsonbOps {
 impl GinClass for JsonbOps {
     fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let Datum::Jsonb(document) = value else { return Err(value.type_mismatch_error("jsonb")) };
-        let mut pending: Vec<(&Jsonb, PathHash)> = vec![(document, ROOT_PATH_HASH)];
+        let mut pending = vec![(document.root(), ROOT_PATH_HASH)];
         while let Some((value, path)) = pending.pop() {
-            match value {
-                Jsonb::Array(items) => pending.extend(items.iter().map(|item| (item, path))),
+            match value.view() {
+                Jsonb::Array(items) => pending.extend(items.children().map(|item| (item, path))),
                 Jsonb::Object(members) => {
-                    for (name, member) in members {
+                    for (name, member) in members.members() {
+                        let name = name.as_str().unwrap_or_default();
                         keys.extend(self.member_name_key(name));
-                        pending.push((member, extend_path_hash(path, name.as_bytes())));
+                        let is_hashed = *self == JsonbOps::Paths;
+                        pending.push((
+                            member,
+                            if is_hashed { extend_path_hash(path, name.as_bytes()) } else { path },
+                        ));
                     }
                 }
-                scalar => keys.extend(self.scalar_key(scalar, Some(path))),
+                scalar => keys.extend(self.scalar_key(&scalar, Some(path))),
             }
         }
         Ok(())
@@ -81,13 +86,14 @@ impl JsonbOps {
 
     /// Returns a scalar's GIN key. Returns `None` for an array or object, or if the key must include the scalar's path
     /// (as in `jsonb_path_ops`) and the path is unknown.
-    fn scalar_key(self, scalar: &Jsonb, path: Option<PathHash>) -> Option<Vec<u8>> {
+    fn scalar_key(self, scalar: &Jsonb<'_>, path: Option<PathHash>) -> Option<Vec<u8>> {
         let key = match scalar {
             Jsonb::Null => vec![b'z'],
             Jsonb::Bool(value) => vec![if *value { b't' } else { b'f' }],
             Jsonb::String(text) => tagged_key(STRING_VALUE_TAG, text),
             Jsonb::Number(number) => {
-                let mut key = vec![b'n'];
+                let mut key = Vec::with_capacity(16);
+                key.push(b'n');
                 number.encode_key(&mut key);
                 key
             }
@@ -121,7 +127,7 @@ impl JsonbOps {
     fn accessor_query(
         self,
         chain: &StepChain,
-        scalar: Option<Jsonb>,
+        scalar: Option<Jsonb<'_>>,
         current: Option<PathHash>,
         depth: usize,
     ) -> GinQuery {
@@ -155,12 +161,12 @@ fn exists_query(name: &Datum) -> PgResult<GinQuery> {
     Ok(GinQuery::or([MEMBER_NAME_TAG, STRING_VALUE_TAG].map(|tag| GinQuery::Key(tagged_key(tag, name)))))
 }
 
-fn literal_value(chain: &StepChain) -> Option<Jsonb> {
+fn literal_value(chain: &StepChain) -> Option<Jsonb<'_>> {
     match &chain.0[..] {
         [Step::Null] => Some(Jsonb::Null),
         [Step::Bool(value)] => Some(Jsonb::Bool(*value)),
         [Step::Number(value)] => Some(Jsonb::Number(value.clone())),
-        [Step::String(value)] => Some(Jsonb::String(value.as_str().into())),
+        [Step::String(value)] => Some(Jsonb::String(value)),
         _ => None,
     }
 }

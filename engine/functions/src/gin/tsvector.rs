@@ -12,7 +12,7 @@ pub(super) struct TsVectorOps;
 impl GinClass for TsVectorOps {
     fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let Datum::TsVector(vector) = value else { return Err(value.type_mismatch_error("tsvector")) };
-        keys.extend(vector.lexemes.iter().map(|lexeme| lexeme.text.as_bytes().to_vec()));
+        keys.extend(vector.lexemes().map(|lexeme| lexeme.bytes.to_vec()));
         Ok(())
     }
 

@@ -12,11 +12,7 @@ const CONTAINS_STRATEGY: i16 = 7;
 
 pub(super) static TSVECTOR_OPS: GinKeyOperatorClass = GinKeyOperatorClass {
     extract_value: |value| {
-        Ok(<&TsVector>::from_datum(value)?
-            .lexemes
-            .iter()
-            .map(|lexeme| lexeme.text.as_bytes().into())
-            .collect())
+        Ok(<&TsVector>::from_datum(value)?.lexemes().map(|lexeme| lexeme.bytes.into()).collect())
     },
     extract_query: |query, _, _| {
         Ok(<&TsQuery>::from_datum(query)?

@@ -1,14 +1,15 @@
 //! `json_agg`, `json_object_agg` and their `jsonb` counterparts. The `_strict` variants leave out NULL values.
 
 use super::build::{
-    JsonTypeCategory, categorise, invalid_parameter_error, key_text, make_jsonb, null_key_error, to_jsonb,
+    JsonTypeCategory, categorise, invalid_parameter_error, key_text, null_key_error, push_jsonb,
     undetermined_type_error, write_json,
 };
 use super::text::write_string;
 use crate::aggregate::{AggState, FinalFnTable, InternalState, TransitionFnTable};
-use crate::args::arg;
+use crate::args::{IntoDatum, arg};
+use crate::jsonb::JsonbBuilder;
 use crate::limits::{push_text, reserve_for_string};
-use crate::{CallContext, Datum, Jsonb, memory};
+use crate::{CallContext, Datum, memory};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::collections::HashSet;
@@ -41,29 +42,29 @@ pub(crate) fn duplicate_key_error(key: Option<&str>) -> PgError {
 #[derive(Clone)]
 struct JsonAggState(String, SeenKeys);
 
-/// The state of `jsonb_agg`: the elements collected so far.
+/// The state of the `jsonb` aggregates: the elements, or the keys and values, collected so far.
 #[derive(Clone)]
-struct JsonbAggState(Vec<Jsonb>);
+struct JsonbAggState(JsonbBuilder, SeenKeys);
 
-/// The state of `jsonb_object_agg`: the members collected so far.
-#[derive(Clone)]
-struct JsonbObjectAggState(Vec<(Box<str>, Jsonb)>, SeenKeys);
+impl InternalState for JsonAggState {
+    fn copy(&self) -> Box<dyn InternalState> {
+        Box::new(self.clone())
+    }
 
-macro_rules! internal_states {
-    ($($state:ty: $unit:ty),*) => {$(
-        impl InternalState for $state {
-            fn copy(&self) -> Box<dyn InternalState> {
-                Box::new(self.clone())
-            }
-
-            // The elements' own heap memory is not counted, because that would require visiting each one.
-            fn heap_bytes(&self) -> usize {
-                self.0.capacity() * size_of::<$unit>()
-            }
-        }
-    )*};
+    fn heap_bytes(&self) -> usize {
+        self.0.capacity()
+    }
 }
-internal_states!(JsonAggState: u8, JsonbAggState: Jsonb, JsonbObjectAggState: (Box<str>, Jsonb));
+
+impl InternalState for JsonbAggState {
+    fn copy(&self) -> Box<dyn InternalState> {
+        Box::new(self.clone())
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.0.heap_bytes()
+    }
+}
 
 fn json_agg<const STRICT: bool>(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let type_oid = ctx.arg_type(0).map_err(|_| undetermined_type_error())?;
@@ -133,19 +134,14 @@ fn jsonb_agg<const STRICT: bool>(
     state: &mut AggState,
     args: &[Datum],
 ) -> PgResult<()> {
-    let item = to_jsonb(ctx, args)?;
-    memory::check_memory_limit()?;
-    let items = state.get_or_init(|_| Ok(JsonbAggState(Vec::new())))?;
-    if !(STRICT && args[0].is_null()) {
-        items.0.push(item);
-    }
-    Ok(())
+    let (value, type_oid) =
+        (arg::<&Datum>(args, 0)?, ctx.arg_type(0).map_err(|_| undetermined_type_error())?);
+    let items = state.get_or_init(|_| Ok(JsonbAggState(JsonbBuilder::new(), SeenKeys::default())))?;
+    if STRICT && value.is_null() { Ok(()) } else { push_jsonb(value, type_oid, ctx.env, &mut items.0) }
 }
 
 fn jsonb_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(items) = state.get::<JsonbAggState>() else { return Ok(Datum::Null) };
-    memory::check_allocation(items.0.iter().map(Jsonb::memory_bytes).sum())?;
-    Jsonb::array(items.0.clone()).map(Jsonb::into_datum)
+    state.get::<JsonbAggState>().map(|items| items.0.to_array()).into_datum()
 }
 
 fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
@@ -158,22 +154,19 @@ fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
         return Err(invalid_parameter_error("field name must not be null"));
     }
     let key = key_text(key, ctx.arg_type(0)?, ctx.env)?;
-    let value = make_jsonb(value, ctx.arg_type(1)?, ctx.env)?;
-    memory::check_memory_limit()?;
-    let members = state.get_or_init(|_| Ok(JsonbObjectAggState(Vec::new(), SeenKeys::default())))?;
-    if UNIQUE {
-        members.1.add(&key, false)?;
+    let JsonbAggState(members, seen) =
+        state.get_or_init(|_| Ok(JsonbAggState(JsonbBuilder::new(), SeenKeys::default())))?;
+    let height = members.height();
+    members.push_string(&key)?;
+    push_jsonb(value, ctx.arg_type(1)?, ctx.env, members)?;
+    if STRICT && members.has_null_on_top() {
+        members.truncate(height);
     }
-    if !(STRICT && value == Jsonb::Null) {
-        members.0.push((key.into(), value));
-    }
-    Ok(())
+    if UNIQUE { seen.add(&key, false) } else { Ok(()) }
 }
 
 fn jsonb_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(members) = state.get::<JsonbObjectAggState>() else { return Ok(Datum::Null) };
-    memory::check_allocation(members.0.iter().map(|(key, value)| key.len() + value.memory_bytes()).sum())?;
-    Jsonb::object(members.0.clone()).map(Jsonb::into_datum)
+    state.get::<JsonbAggState>().map(|members| members.0.to_object()).into_datum()
 }
 
 pub(crate) static TRANSITION_FNS: TransitionFnTable = &[

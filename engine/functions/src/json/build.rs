@@ -1,15 +1,17 @@
 //! Conversion of SQL values to JSON: `to_json`, `json_build_object`, `row_to_json`, and their `jsonb` equivalents.
 
-use crate::args::{arg, builtins};
+use crate::args::{FromDatum, arg, builtins};
 use crate::datetime::format::{self as format, DateStyle};
 use crate::json::parse::is_number;
 use crate::json::text::write_string;
+use crate::jsonb::JsonbBuilder;
 use crate::text::quote::variadic_args;
 use crate::{
-    ArrayValue, CallContext, DateFormat, DateOrder, Datum, Env, Jsonb, Oid, RecordValue, TupleDesc,
-    datetime::date, datetime::timestamp, io, types,
+    ArrayValue, CallContext, DateFormat, DateOrder, Datum, Env, JsonbRef, JsonbValue, Oid, RecordValue,
+    TupleDesc, datetime::date, datetime::timestamp, io, types,
 };
 use redoubt_error::{PgError, PgResult, code};
+use std::borrow::Cow;
 
 pub(super) fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
@@ -244,89 +246,103 @@ fn write_long_string(text: &str, out: &mut String) -> PgResult<()> {
     crate::memory::reserve_memory_for_copying(text.len()).map(|()| write_string(text, out))
 }
 
-pub(crate) fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
+pub(crate) fn key_text<'v>(value: &'v Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Cow<'v, str>> {
     let (category, base) = categorise(type_oid, env)?;
     match category {
-        JsonTypeCategory::Bool => Ok(value.as_bool()?.to_string()),
-        JsonTypeCategory::DateTime => datetime_text(value, env),
+        JsonTypeCategory::Bool => Ok(value.as_bool()?.to_string().into()),
+        JsonTypeCategory::DateTime => datetime_text(value, env).map(Cow::Owned),
         JsonTypeCategory::Json
         | JsonTypeCategory::Jsonb
         | JsonTypeCategory::Array
         | JsonTypeCategory::Composite
         | JsonTypeCategory::Cast(..)
         | JsonTypeCategory::Extension(_) => Err(key_not_scalar_error()),
-        JsonTypeCategory::Number => io::output_string(value, base, env),
-        JsonTypeCategory::Text => io::output_string(value, type_oid, env),
+        JsonTypeCategory::Number => io::output_text(value, base, env),
+        JsonTypeCategory::Text => io::output_text(value, type_oid, env),
     }
 }
 
 /// Converts a value to `jsonb`.
-pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Jsonb> {
+pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<JsonbValue> {
+    if let Datum::Jsonb(value) = value {
+        return Ok(value.clone());
+    }
+    let mut out = JsonbBuilder::new();
+    push_jsonb(value, type_oid, env, &mut out)?;
+    out.to_value()
+}
+
+/// Converts a value to `jsonb`, and pushes it on the builder's stack.
+pub(super) fn push_jsonb(
+    value: &Datum,
+    type_oid: Oid,
+    env: &dyn Env,
+    out: &mut JsonbBuilder,
+) -> PgResult<()> {
     if value.is_null() {
-        return Ok(Jsonb::Null);
+        return out.push(JsonbRef::NULL);
     }
     let (category, base) = categorise(type_oid, env)?;
     match category {
-        JsonTypeCategory::Bool => Ok(Jsonb::Bool(value.as_bool()?)),
+        JsonTypeCategory::Bool => out.push(JsonbRef::bool(value.as_bool()?)),
         JsonTypeCategory::Number => {
-            let number: crate::numeric::Numeric = match value {
-                Datum::Int4(value) => (*value).into(),
-                Datum::Int8(value) => (*value).into(),
-                Datum::Numeric(value) => (**value).clone(),
-                _ => crate::numeric::io::parse(&io::output_text(value, base, env)?)?,
+            let number: &crate::numeric::Numeric = match value {
+                Datum::Int4(value) => &(*value).into(),
+                Datum::Int8(value) => &(*value).into(),
+                Datum::Numeric(value) => value,
+                _ => &crate::numeric::io::parse(&io::output_text(value, base, env)?)?,
             };
-            if number.is_finite() { Ok(Jsonb::Number(number)) } else { Jsonb::string(number.to_string()) }
+            if number.is_finite() { out.push_number(number) } else { out.push_string(&number.to_string()) }
         }
-        JsonTypeCategory::DateTime => Jsonb::string(datetime_text(value, env)?),
-        JsonTypeCategory::Json => Jsonb::from_text(value.as_str()?),
-        JsonTypeCategory::Jsonb => match value {
-            Datum::Jsonb(value) => value.check_limits().map(|()| Jsonb::clone(value)),
-            other => Err(other.type_mismatch_error("jsonb")),
-        },
+        JsonTypeCategory::DateTime => out.push_string(&datetime_text(value, env)?),
+        JsonTypeCategory::Json => out.push(JsonbValue::from_text(value.as_str()?)?.root()),
+        JsonTypeCategory::Jsonb => out.push(JsonbRef::from_datum(value)?),
         JsonTypeCategory::Array => {
             let array = value.as_array()?;
             if array.dims.is_empty() {
-                return Ok(Jsonb::Array(Vec::new()));
+                return out.close_array(out.height());
             }
             crate::limits::check_jsonb_size(value.payload_bytes())?;
-            array_to_jsonb(&array, 0, &mut array.elems.iter(), env)
+            push_array(&array, 0, &mut array.elems.iter(), env, out)
         }
         JsonTypeCategory::Composite => {
             let record = value.as_record()?;
             let desc = record_columns(&record, env)?;
             let record: &RecordValue =
                 if record.matches_tuple_desc(&desc) { &record } else { &record.convert_to(&desc, env)? };
-            let mut members = Vec::with_capacity(desc.len());
-            for (attr, field) in desc.attrs.iter().zip(&record.fields) {
-                if !attr.dropped {
-                    members.push((Box::from(&*attr.name), make_jsonb(field, attr.type_oid, env)?));
-                }
+            let height = out.height();
+            for (attr, field) in desc.attrs.iter().zip(&record.fields).filter(|(attr, _)| !attr.dropped) {
+                out.push_string(&attr.name)?;
+                push_jsonb(field, attr.type_oid, env, out)?;
             }
-            Jsonb::object(members)
+            out.close_object(height)
         }
-        JsonTypeCategory::Extension(to_json) => Jsonb::from_text(&to_json(value, env)?),
+        JsonTypeCategory::Extension(to_json) => {
+            out.push(JsonbValue::from_text(&to_json(value, env)?)?.root())
+        }
         JsonTypeCategory::Cast(function, oid) => {
-            Jsonb::from_text(cast_to_json(function, oid, value, base, env)?.as_str()?)
+            out.push(JsonbValue::from_text(cast_to_json(function, oid, value, base, env)?.as_str()?)?.root())
         }
-        JsonTypeCategory::Text => Jsonb::string(&*io::output_text(value, type_oid, env)?),
+        JsonTypeCategory::Text => out.push_string(&io::output_text(value, type_oid, env)?),
     }
 }
 
-fn array_to_jsonb(
+fn push_array(
     array: &ArrayValue,
     level: usize,
     elems: &mut std::slice::Iter<'_, Datum>,
     env: &dyn Env,
-) -> PgResult<Jsonb> {
-    let mut items = Vec::new();
+    out: &mut JsonbBuilder,
+) -> PgResult<()> {
+    let height = out.height();
     for _ in 0..array.dims[level].len {
-        items.push(if level + 1 < array.dims.len() {
-            array_to_jsonb(array, level + 1, elems, env)?
+        if level + 1 < array.dims.len() {
+            push_array(array, level + 1, elems, env, out)?;
         } else {
-            make_jsonb(elems.next().unwrap_or(&Datum::Null), array.elem_type, env)?
-        });
+            push_jsonb(elems.next().unwrap_or(&Datum::Null), array.elem_type, env, out)?;
+        }
     }
-    Jsonb::array(items)
+    out.close_array(height)
 }
 
 fn arg_to_json(ctx: &CallContext<'_>, args: &[Datum], lines: bool) -> PgResult<Datum> {
@@ -353,13 +369,8 @@ fn to_json_with_line_feeds(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
     arg_to_json(ctx, args, arg(args, 1)?)
 }
 
-pub(super) fn to_jsonb(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Jsonb> {
-    let type_oid = ctx.arg_type(0).map_err(|_| undetermined_type_error())?;
-    make_jsonb(arg(args, 0)?, type_oid, ctx.env)
-}
-
-fn to_jsonb_call(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    to_jsonb(ctx, args).map(Jsonb::into_datum)
+fn to_jsonb(ctx: &CallContext<'_>, value: &Datum) -> PgResult<JsonbValue> {
+    make_jsonb(value, ctx.arg_type(0).map_err(|_| undetermined_type_error())?, ctx.env)
 }
 
 fn check_even_count(values: &[(Datum, Oid)], function: &str) -> PgResult<()> {
@@ -431,15 +442,15 @@ fn build_jsonb_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> 
 }
 
 pub(crate) fn jsonb_object_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
-    let mut members = Vec::with_capacity(values.len() / 2);
+    let mut out = JsonbBuilder::new();
     for (at, pair) in values.chunks_exact(2).enumerate() {
         if pair[0].0.is_null() {
             return Err(null_key_error(at, true));
         }
-        let key = key_text(&pair[0].0, pair[0].1, ctx.env)?;
-        members.push((key.into(), make_jsonb(&pair[1].0, pair[1].1, ctx.env)?));
+        out.push_string(&key_text(&pair[0].0, pair[0].1, ctx.env)?)?;
+        push_jsonb(&pair[1].0, pair[1].1, ctx.env, &mut out)?;
     }
-    Jsonb::object(members).map(Jsonb::into_datum)
+    out.to_object().map(Datum::Jsonb)
 }
 
 fn build_jsonb_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -449,8 +460,9 @@ fn build_jsonb_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 pub(crate) fn jsonb_array_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
-    let items = values.iter().map(|(value, type_oid)| make_jsonb(value, *type_oid, ctx.env));
-    Jsonb::array(items.collect::<PgResult<_>>()?).map(Jsonb::into_datum)
+    let mut out = JsonbBuilder::new();
+    values.iter().try_for_each(|(value, type_oid)| push_jsonb(value, *type_oid, ctx.env, &mut out))?;
+    out.to_array().map(Datum::Jsonb)
 }
 
 fn empty_json_array() -> &'static str {
@@ -461,12 +473,12 @@ fn empty_json_object() -> &'static str {
     "{}"
 }
 
-fn empty_jsonb_array() -> Jsonb {
-    Jsonb::Array(Vec::new())
+fn empty_jsonb_array() -> PgResult<JsonbValue> {
+    JsonbValue::array(&[])
 }
 
-fn empty_jsonb_object() -> Jsonb {
-    Jsonb::Object(Vec::new())
+fn empty_jsonb_object() -> PgResult<JsonbValue> {
+    JsonbValue::object(Vec::new())
 }
 
 type KeyValuePairs<'a> = Vec<(&'a str, Option<&'a str>)>;
@@ -524,13 +536,11 @@ fn pairs_to_json_text(pairs: KeyValuePairs<'_>) -> PgResult<String> {
     Ok(out)
 }
 
-fn pairs_to_jsonb(pairs: KeyValuePairs<'_>) -> PgResult<Jsonb> {
-    // Reserve memory per member: the array elements may share one string, but each member gets its own copy.
-    let member = |(key, value): (&str, Option<&str>)| {
-        crate::limits::reserve_for_datum(key.len() + value.map_or(0, str::len))?;
-        Ok((key.into(), value.map_or(Ok(Jsonb::Null), Jsonb::string)?))
+fn pairs_to_jsonb(pairs: KeyValuePairs<'_>) -> PgResult<JsonbValue> {
+    let member = |(key, value): (_, Option<_>)| {
+        (JsonbRef::string(key), value.map_or(JsonbRef::NULL, JsonbRef::string))
     };
-    Jsonb::object(pairs.into_iter().map(member).collect::<PgResult<_>>()?)
+    JsonbValue::object(pairs.into_iter().map(member).collect())
 }
 
 fn json_object(array: &ArrayValue) -> PgResult<String> {
@@ -541,11 +551,11 @@ fn json_object_two_arg(keys: &ArrayValue, values: &ArrayValue) -> PgResult<Strin
     pairs_from_two_arrays(keys, values).and_then(pairs_to_json_text)
 }
 
-fn jsonb_object(array: &ArrayValue) -> PgResult<Jsonb> {
+fn jsonb_object(array: &ArrayValue) -> PgResult<JsonbValue> {
     pairs_to_jsonb(pairs_from_array(array)?)
 }
 
-fn jsonb_object_two_arg(keys: &ArrayValue, values: &ArrayValue) -> PgResult<Jsonb> {
+fn jsonb_object_two_arg(keys: &ArrayValue, values: &ArrayValue) -> PgResult<JsonbValue> {
     pairs_to_jsonb(pairs_from_two_arrays(keys, values)?)
 }
 
@@ -555,7 +565,7 @@ builtins! {
     "array_to_json_pretty" = to_json_with_line_feeds;
     "row_to_json" = to_json;
     "row_to_json_pretty" = to_json_with_line_feeds;
-    "to_jsonb" = to_jsonb_call;
+    "to_jsonb" = to_jsonb: (ctx, 1);
     "json_build_object" = build_object;
     "json_build_object_noargs" = empty_json_object: 0;
     "json_build_array" = build_array;

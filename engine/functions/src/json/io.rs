@@ -3,7 +3,7 @@
 use crate::io::TypeIo;
 use crate::io::binary::{BinaryReader, validate_client_text};
 use crate::json::parse::{EscapeMode, parse};
-use crate::{Datum, Env, Jsonb, json};
+use crate::{Datum, Env, JsonbValue, json};
 use redoubt_error::{PgError, PgResult};
 
 /// I/O functions of `json`, which stores its input text unchanged after validating it.
@@ -38,7 +38,7 @@ fn json_input(text: &str) -> PgResult<Datum> {
 /// I/O functions of `jsonb`.
 pub(crate) static JSONB_IO: TypeIo = TypeIo {
     input: |text, _, env| {
-        Jsonb::from_text(text).map(Jsonb::into_datum).map_err(|error| with_stack_depth_hint(error, env))
+        JsonbValue::from_text(text).map(Datum::Jsonb).map_err(|error| with_stack_depth_hint(error, env))
     },
     output,
     recv,
@@ -53,7 +53,7 @@ const BINARY_VERSION: u8 = 1;
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let Datum::Jsonb(value) = datum else { return Err(datum.type_mismatch_error("jsonb")) };
-    value.write(out);
+    json::text::write_jsonb(value.root(), out);
     Ok(())
 }
 
@@ -67,5 +67,5 @@ fn recv(bytes: &[u8], _: i32, _: &dyn Env) -> PgResult<Datum> {
         ));
     }
     let text = validate_client_text(reader.take(reader.remaining())?)?;
-    Jsonb::from_text(text).map(Jsonb::into_datum)
+    JsonbValue::from_text(text).map(Datum::Jsonb)
 }

@@ -5,6 +5,7 @@
 //! the parsed values.
 
 use redoubt_error::{PgError, PgResult, code};
+use std::borrow::Cow;
 use std::ops::Range;
 
 /// The maximum nesting depth. Deeper values are rejected, as PostgreSQL rejects them when it reaches its stack limit.
@@ -12,24 +13,24 @@ pub(crate) const MAX_DEPTH: usize = 2000;
 
 /// One value of a JSON text.
 #[derive(Debug)]
-pub(crate) struct Node {
+pub(crate) struct Node<'a> {
     /// The value's byte range in the text, without surrounding whitespace.
     pub(crate) span: Range<usize>,
-    pub(crate) kind: NodeKind,
+    pub(crate) kind: NodeKind<'a>,
 }
 
 /// The kind and contents of a JSON value.
 #[derive(Debug)]
-pub(crate) enum NodeKind {
+pub(crate) enum NodeKind<'a> {
     Null,
     Bool(bool),
     /// A number. Its digits are the text at the node's span.
     Number,
     /// A string with its escapes decoded. It is left empty when parsing with [`EscapeMode::ValidateOnly`].
-    String(String),
-    Array(Vec<Node>),
+    String(Cow<'a, str>),
+    Array(Vec<Node<'a>>),
     /// An object: its members in the order of the text, including those with duplicate keys.
-    Object(Vec<(String, Node)>),
+    Object(Vec<(Cow<'a, str>, Node<'a>)>),
 }
 
 /// Whether string escapes are decoded. PostgreSQL's `json_in` does not decode them, so `json` may hold `\u0000` and
@@ -38,7 +39,7 @@ pub(crate) enum NodeKind {
 pub(crate) enum EscapeMode {
     /// The tree's strings contain the decoded text.
     Decode,
-    /// Escapes are only checked for syntax, and the tree's strings are left empty.
+    /// Escapes are only checked for syntax. The tree's strings, and the containers below its root, are left empty.
     ValidateOnly,
 }
 
@@ -46,7 +47,7 @@ pub(crate) enum EscapeMode {
 ///
 /// # Errors
 /// `22P02` and `22P05` with PostgreSQL's detail and context lines; `54001` when nested too deeply.
-pub(crate) fn parse(text: &str, escapes: EscapeMode) -> PgResult<Node> {
+pub(crate) fn parse(text: &str, escapes: EscapeMode) -> PgResult<Node<'_>> {
     let mut parser = Parser::new(text, escapes);
     parser.advance()?;
     let node = parser.parse_value(0)?;
@@ -144,7 +145,7 @@ struct Parser<'a> {
     token_start: usize,
     token_end: usize,
     /// The decoded form of the string token.
-    decoded_string: String,
+    decoded_string: Cow<'a, str>,
     line: usize,
     line_start: usize,
 }
@@ -157,13 +158,13 @@ impl<'a> Parser<'a> {
             token: Token::End,
             token_start: 0,
             token_end: 0,
-            decoded_string: String::new(),
+            decoded_string: Cow::Borrowed(""),
             line: 1,
             line_start: 0,
         }
     }
 
-    fn parse_value(&mut self, depth: usize) -> PgResult<Node> {
+    fn parse_value(&mut self, depth: usize) -> PgResult<Node<'a>> {
         if depth > MAX_DEPTH {
             return Err(stack_depth_error());
         }
@@ -184,15 +185,16 @@ impl<'a> Parser<'a> {
         Ok(Node { span, kind })
     }
 
-    fn parse_array(&mut self, start: usize, depth: usize) -> PgResult<Node> {
+    fn parse_array(&mut self, start: usize, depth: usize) -> PgResult<Node<'a>> {
         self.advance()?;
         let mut items = Vec::new();
         if self.token != Token::ArrayEnd {
-            items.push(self.parse_value(depth + 1)?);
+            let item = self.parse_value(depth + 1)?;
+            self.keep_part(&mut items, item, depth)?;
             while self.token == Token::Comma {
                 self.advance()?;
-                crate::memory::reserve_for_growth(&items, items.capacity(), 1)?;
-                items.push(self.parse_value(depth + 1)?);
+                let item = self.parse_value(depth + 1)?;
+                self.keep_part(&mut items, item, depth)?;
             }
         }
         if self.token != Token::ArrayEnd {
@@ -203,19 +205,18 @@ impl<'a> Parser<'a> {
         Ok(Node { span, kind: NodeKind::Array(items) })
     }
 
-    fn parse_object(&mut self, start: usize, depth: usize) -> PgResult<Node> {
+    fn parse_object(&mut self, start: usize, depth: usize) -> PgResult<Node<'a>> {
         self.advance()?;
         let mut members = Vec::new();
         match self.token {
             Token::ObjectEnd => {}
             Token::String => {
-                members.push(self.parse_member(depth)?);
+                let member = self.parse_member(depth)?;
+                self.keep_part(&mut members, member, depth)?;
                 while self.token == Token::Comma {
                     self.advance()?;
-                    if members.len() == members.capacity() {
-                        crate::memory::check_allocation(size_of_val(members.as_slice()))?;
-                    }
-                    members.push(self.parse_member(depth)?);
+                    let member = self.parse_member(depth)?;
+                    self.keep_part(&mut members, member, depth)?;
                 }
             }
             _ => return Err(self.unexpected_token_error(ExpectedToken::ObjectFirst)),
@@ -228,7 +229,19 @@ impl<'a> Parser<'a> {
         Ok(Node { span, kind: NodeKind::Object(members) })
     }
 
-    fn parse_member(&mut self, depth: usize) -> PgResult<(String, Node)> {
+    /// Adds an element or member to its container, unless the tree does not need it.
+    #[inline]
+    fn keep_part<T>(&self, parts: &mut Vec<T>, part: T, depth: usize) -> PgResult<()> {
+        if depth == 0 || self.escapes == EscapeMode::Decode {
+            if parts.len() == parts.capacity() {
+                crate::memory::reserve_for_growth(parts, parts.capacity(), 1)?;
+            }
+            parts.push(part);
+        }
+        Ok(())
+    }
+
+    fn parse_member(&mut self, depth: usize) -> PgResult<(Cow<'a, str>, Node<'a>)> {
         if self.token != Token::String {
             return Err(self.unexpected_token_error(ExpectedToken::String));
         }
@@ -300,9 +313,15 @@ impl<'a> Parser<'a> {
 
     fn scan_string(&mut self) -> PgResult<()> {
         let bytes = self.text.as_bytes();
+        let mut at = self.token_start + 1;
+        let plain_end = at + super::text::unescaped_prefix_len(&bytes[at..]);
+        if bytes.get(plain_end) == Some(&b'"') {
+            let text = if self.escapes == EscapeMode::Decode { &self.text[at..plain_end] } else { "" };
+            (self.decoded_string, self.token_end) = (Cow::Borrowed(text), plain_end + 1);
+            return Ok(());
+        }
         let mut decoded = String::new();
         let mut high: Option<u32> = None;
-        let mut at = self.token_start + 1;
         loop {
             let Some(&byte) = bytes.get(at) else {
                 self.token_end = at;
@@ -332,7 +351,7 @@ impl<'a> Parser<'a> {
             return Err(self.syntax_error("Unicode low surrogate must follow a high surrogate."));
         }
         self.token_end = at + 1;
-        self.decoded_string = decoded;
+        self.decoded_string = decoded.into();
         Ok(())
     }
 

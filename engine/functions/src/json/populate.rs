@@ -5,14 +5,17 @@ use crate::composite::Dimension;
 use crate::json::parse::{EscapeMode, Node, NodeKind, parse};
 use crate::json::text::write_string;
 use crate::set_returning::{Rows, SrfTable};
-use crate::{ArrayValue, CallContext, Datum, Env, Jsonb, Oid, RecordValue, ScalarFn, TupleDesc, io, types};
+use crate::{
+    ArrayValue, CallContext, Datum, Env, Jsonb, JsonbRef, Oid, RecordValue, ScalarFn, TupleDesc, io, types,
+};
 use redoubt_error::{PgError, PgResult, code};
+use std::borrow::Cow;
 
 /// A borrowed `json` or `jsonb` value.
 #[derive(Clone, Copy)]
 enum JsonSource<'a> {
-    Json(&'a Node, &'a str),
-    Jsonb(&'a Jsonb),
+    Json(&'a Node<'a>, &'a str),
+    Jsonb(JsonbRef<'a>),
 }
 
 /// The structural kind of a JSON value.
@@ -38,19 +41,17 @@ impl<'a> JsonSource<'a> {
                 NodeKind::Object(_) => JsonShape::Object,
                 _ => JsonShape::Scalar,
             },
-            JsonSource::Jsonb(value) => match value {
-                Jsonb::Null => JsonShape::Null,
-                Jsonb::Array(items) => JsonShape::Array(items.iter().map(JsonSource::Jsonb).collect()),
-                Jsonb::Object(_) => JsonShape::Object,
-                _ => JsonShape::Scalar,
-            },
+            JsonSource::Jsonb(value) if value.is_null() => JsonShape::Null,
+            JsonSource::Jsonb(value) if value.is_scalar() => JsonShape::Scalar,
+            JsonSource::Jsonb(value) if value.is_object() => JsonShape::Object,
+            JsonSource::Jsonb(value) => JsonShape::Array(value.children().map(JsonSource::Jsonb).collect()),
         }
     }
 
     fn is_string(self) -> bool {
         match self {
             JsonSource::Json(node, _) => matches!(node.kind, NodeKind::String(_)),
-            JsonSource::Jsonb(value) => matches!(value, Jsonb::String(_)),
+            JsonSource::Jsonb(value) => value.string_bytes().is_some(),
         }
     }
 
@@ -59,7 +60,7 @@ impl<'a> JsonSource<'a> {
             JsonSource::Json(node, _) => {
                 matches!(&node.kind, NodeKind::Object(members) if members.is_empty())
             }
-            JsonSource::Jsonb(value) => matches!(value, Jsonb::Object(members) if members.is_empty()),
+            JsonSource::Jsonb(value) => value.is_object() && value.child_count() == 0,
         }
     }
 
@@ -75,20 +76,22 @@ impl<'a> JsonSource<'a> {
     }
 
     /// Returns the text to pass to the input function of `type_oid`.
-    fn input_text(self, type_oid: Oid) -> String {
+    fn input_text(self, type_oid: Oid) -> Cow<'a, str> {
         let quoted = matches!(type_oid, types::JSON | types::JSONB);
         match self {
             JsonSource::Json(node, text) => match &node.kind {
                 NodeKind::String(value) if quoted => {
                     let mut out = String::new();
                     write_string(value, &mut out);
-                    out
+                    out.into()
                 }
-                NodeKind::String(value) => value.clone(),
-                _ => node.source_text(text).to_owned(),
+                NodeKind::String(value) => Cow::Borrowed(value),
+                _ => node.source_text(text).into(),
             },
-            JsonSource::Jsonb(Jsonb::String(value)) if !quoted => value.to_string(),
-            JsonSource::Jsonb(value) => value.to_text(),
+            JsonSource::Jsonb(value) => match value.view() {
+                Jsonb::String(text) if !quoted => text.into(),
+                value => value.to_text().into(),
+            },
         }
     }
 }
@@ -128,7 +131,7 @@ fn populate_field(
     let is_container = info.is_array() && info.category == 'A' || is_composite(column.type_oid, info.typtype);
     if !is_container || source.is_string() {
         if let (JsonSource::Jsonb(value), types::JSONB) = (source, column.type_oid) {
-            return Ok(value.clone().into_datum());
+            return value.to_value().map(Datum::Jsonb);
         }
         return io::input(column.type_oid, column.typmod, &source.input_text(column.type_oid), env);
     }
@@ -145,17 +148,37 @@ fn populate_field(
 
 /// Converts a whole JSON document to a value of a non-domain type. If the document is a JSON string, its quotes are
 /// kept. (They are removed when the string is an object's field.)
-pub(crate) fn convert_document(value: &Jsonb, type_oid: Oid, typmod: i32, env: &dyn Env) -> PgResult<Datum> {
-    match env.type_info(type_oid)? {
-        _ if type_oid == types::JSONB => Ok(value.clone().into_datum()),
-        Some(info) if info.typtype == 'c' => {
-            populate_row(JsonSource::Jsonb(value), type_oid, &env.composite_desc(type_oid)?, None, env)
+pub(crate) fn convert_document(
+    value: &Jsonb<'_>,
+    type_oid: Oid,
+    typmod: i32,
+    env: &dyn Env,
+) -> PgResult<Datum> {
+    match (value, type_oid) {
+        (_, types::JSONB) => return value.to_value().map(Datum::Jsonb),
+        (Jsonb::Number(number), types::NUMERIC) => {
+            return number.clone().apply_typmod(typmod).map(Datum::numeric);
         }
-        Some(info) if info.is_array() && info.category == 'A' => populate_array(
-            JsonSource::Jsonb(value),
-            TargetColumn { type_oid: info.elem, typmod, name: None },
-            env,
-        ),
+        (Jsonb::Number(number), types::INT4 | types::INT8) if number.dscale == 0 => {
+            match (number.to_scaled_i64(), type_oid) {
+                (Some(whole), types::INT8) => return Ok(Datum::Int8(whole)),
+                (Some(whole), _) if let Ok(whole) = whole.try_into() => return Ok(Datum::Int4(whole)),
+                _ => {}
+            }
+        }
+        _ => {}
+    }
+    match env.type_info(type_oid)? {
+        Some(info) if info.typtype == 'c' => value.with_stored(|value| {
+            populate_row(JsonSource::Jsonb(value), type_oid, &env.composite_desc(type_oid)?, None, env)
+        }),
+        Some(info) if info.is_array() && info.category == 'A' => value.with_stored(|value| {
+            populate_array(
+                JsonSource::Jsonb(value),
+                TargetColumn { type_oid: info.elem, typmod, name: None },
+                env,
+            )
+        }),
         _ => io::input(type_oid, typmod, &value.to_text(), env),
     }
 }
@@ -364,7 +387,7 @@ impl RowType {
 fn with_json_source<T>(datum: &Datum, body: impl FnOnce(JsonSource<'_>) -> PgResult<T>) -> PgResult<T> {
     match datum {
         Datum::Text(text) => body(JsonSource::Json(&parse(text, EscapeMode::Decode)?, text)),
-        Datum::Jsonb(value) => body(JsonSource::Jsonb(value)),
+        Datum::Jsonb(value) => body(JsonSource::Jsonb(value.root())),
         other => Err(other.type_mismatch_error("json")),
     }
 }

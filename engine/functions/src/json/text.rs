@@ -1,6 +1,7 @@
 //! Writing JSON: escaped strings, `jsonb` on one line and indented.
 
-use crate::Jsonb;
+use crate::numeric::Numeric;
+use crate::{Jsonb, JsonbRef};
 
 /// Appends a JSON string literal (PostgreSQL's `escape_json`).
 pub(crate) fn write_string(text: &str, out: &mut String) {
@@ -61,30 +62,25 @@ fn write_json_escaped(mut text: &str, mut write: impl FnMut(&str)) {
 }
 
 /// Appends a `jsonb` on one line.
-pub(crate) fn write_jsonb(value: &Jsonb, out: &mut Vec<u8>) {
+pub(crate) fn write_jsonb(value: JsonbRef<'_>, out: &mut Vec<u8>) {
     write_value(value, None, out);
 }
 
 /// Appends a `jsonb` with one member or element on each line (`jsonb_pretty`).
-pub(crate) fn write_pretty(value: &Jsonb, out: &mut Vec<u8>) {
+pub(crate) fn write_pretty(value: JsonbRef<'_>, out: &mut Vec<u8>) {
     write_value(value, Some(0), out);
 }
 
 /// Returns the bytes of line breaks and indentation that [`write_pretty`] adds to a value at a level. This grows with
 /// the number of elements times their depth.
-pub(crate) fn indentation_bytes(value: &Jsonb, level: usize) -> usize {
+pub(crate) fn indentation_bytes(value: JsonbRef<'_>, level: usize) -> usize {
     let line_bytes = |level| 1 + 4 * level;
     let of_part = |part| line_bytes(level + 1) + indentation_bytes(part, level + 1);
-    match value {
-        Jsonb::Array(items) => line_bytes(level) + items.iter().map(of_part).sum::<usize>(),
-        Jsonb::Object(members) => {
-            line_bytes(level) + members.iter().map(|(_, part)| of_part(part)).sum::<usize>()
-        }
-        _ => 0,
-    }
+    if value.is_scalar() { 0 } else { line_bytes(level) + value.children().map(of_part).sum::<usize>() }
 }
 
 /// Writes a line break and the indentation for a level, or nothing if `level` is `None`.
+#[inline]
 fn write_newline_and_indent(level: Option<usize>, out: &mut Vec<u8>) {
     if let Some(level) = level {
         out.push(b'\n');
@@ -92,21 +88,33 @@ fn write_newline_and_indent(level: Option<usize>, out: &mut Vec<u8>) {
     }
 }
 
-fn write_value(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
+#[inline(always)]
+fn write_value(value: JsonbRef<'_>, level: Option<usize>, out: &mut Vec<u8>) {
+    if let Some(text) = value.string_bytes() {
+        write_utf8(text, out);
+    } else if let Some((weight, sign, scale, digits)) = value.numeric_fields() {
+        Numeric::write_text_from_fields(weight, sign, scale, digits, out);
+    } else {
+        write_literal_or_container(value, level, out);
+    }
+}
+
+fn write_literal_or_container(value: JsonbRef<'_>, level: Option<usize>, out: &mut Vec<u8>) {
     let inner = level.map(|level| level + 1);
-    let separator = if level.is_some() { "," } else { ", " };
-    match value {
-        Jsonb::Null => out.extend_from_slice(b"null"),
-        Jsonb::Bool(value) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
-        Jsonb::Number(number) => number.write(out),
-        Jsonb::String(text) => write_utf8(text.as_bytes(), out),
+    let begin_part = |at: usize, out: &mut Vec<u8>| {
+        match (at, level) {
+            (0, _) => {}
+            (_, None) => out.extend_from_slice(b", "),
+            (_, Some(_)) => out.push(b','),
+        }
+        write_newline_and_indent(inner, out);
+    };
+    match value.view() {
+        Jsonb::Bool(value) => out.extend_from_slice(if value { b"true" } else { b"false" }),
         Jsonb::Array(items) => {
             out.push(b'[');
-            for (at, item) in items.iter().enumerate() {
-                if at > 0 {
-                    out.extend_from_slice(separator.as_bytes());
-                }
-                write_newline_and_indent(inner, out);
+            for (at, item) in items.children().enumerate() {
+                begin_part(at, out);
                 write_value(item, inner, out);
             }
             write_newline_and_indent(level, out);
@@ -114,17 +122,15 @@ fn write_value(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
         }
         Jsonb::Object(members) => {
             out.push(b'{');
-            for (at, (key, item)) in members.iter().enumerate() {
-                if at > 0 {
-                    out.extend_from_slice(separator.as_bytes());
-                }
-                write_newline_and_indent(inner, out);
-                write_utf8(key.as_bytes(), out);
+            for (at, (key, item)) in members.members().enumerate() {
+                begin_part(at, out);
+                write_utf8(key.string_bytes().unwrap_or_default(), out);
                 out.extend_from_slice(b": ");
                 write_value(item, inner, out);
             }
             write_newline_and_indent(level, out);
             out.push(b'}');
         }
+        _ => out.extend_from_slice(b"null"),
     }
 }

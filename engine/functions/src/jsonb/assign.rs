@@ -1,57 +1,53 @@
 //! Subscript assignment, `SET j['a'][0] = value` (PostgreSQL's `jsonb_set_element`). Missing containers along the path
 //! are created: objects for keys, and arrays padded with nulls for indexes.
 
-use crate::Jsonb;
+use super::set::reserve_for_parts;
 use crate::json::get::path_index;
-use crate::jsonb::key_order;
+use crate::{Jsonb, JsonbRef, JsonbValue};
 use redoubt_error::{PgError, PgResult, code};
 
 /// Returns `old` with `new` assigned at `path`. A missing `old` counts as an empty array if `starts_with_index` is set,
-/// and otherwise as an empty object.
+/// and otherwise as an empty object. A missing `new` is JSON's `null`.
 ///
 /// # Errors
 /// `22023` when the path goes through a scalar or before the start of an array, `22P02` for a key used on an array.
 pub fn assign_jsonb(
-    old: Option<&Jsonb>,
+    old: Option<JsonbRef<'_>>,
     path: &[String],
     starts_with_index: bool,
-    new: Jsonb,
-) -> PgResult<Jsonb> {
+    new: Option<JsonbRef<'_>>,
+) -> PgResult<JsonbValue> {
     if path.len() > crate::json::parse::MAX_DEPTH {
         return Err(crate::json::parse::stack_depth_error());
     }
-    new.check_limits()?;
+    let new = new.unwrap_or(JsonbRef::NULL);
     match old {
         Some(old) => set_at_path(old, path, 0, new),
-        None if starts_with_index => set_at_path(&Jsonb::Array(Vec::new()), path, 0, new),
-        None => set_at_path(&Jsonb::Object(Vec::new()), path, 0, new),
+        None if starts_with_index => set_at_path(JsonbValue::array(&[])?.root(), path, 0, new),
+        None => set_at_path(JsonbValue::object(Vec::new())?.root(), path, 0, new),
     }
 }
 
-fn set_at_path(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgResult<Jsonb> {
-    let Some(step) = path.get(level) else { return Ok(new) };
-    match value {
-        Jsonb::Object(members) => {
-            let mut members = members.clone();
-            match members.binary_search_by(|(key, _)| key_order(key, step)) {
-                Ok(at) => members[at].1 = set_at_path(&members[at].1, path, level + 1, new)?,
-                Err(at) => {
-                    members.insert(at, (step.as_str().into(), build_missing_path(&path[level + 1..], new)?))
-                }
-            }
-            Jsonb::object(members)
+fn set_at_path(
+    value: JsonbRef<'_>,
+    path: &[String],
+    level: usize,
+    new: JsonbRef<'_>,
+) -> PgResult<JsonbValue> {
+    let Some(step) = path.get(level) else { return new.to_value() };
+    let change = |child: Option<JsonbRef<'_>>| match child {
+        Some(child) => set_at_path(child, path, level + 1, new),
+        None => build_missing_path(&path[level + 1..], new),
+    };
+    reserve_for_parts(value)?;
+    match value.view() {
+        Jsonb::Object(object) => {
+            let changed = change(object.member(step))?;
+            JsonbValue::object(object.members().chain([(JsonbRef::string(step), changed.root())]).collect())
         }
-        Jsonb::Array(items) => {
-            let at = element_index(step, level, items.len())?;
-            let mut items = items.clone();
-            if at < items.len() {
-                items[at] = set_at_path(&items[at], path, level + 1, new)?;
-            } else {
-                check_array_padding_limit(at)?;
-                items.resize(at, Jsonb::Null);
-                items.push(build_missing_path(&path[level + 1..], new)?);
-            }
-            Jsonb::array(items)
+        Jsonb::Array(array) => {
+            let at = element_index(step, level, array.child_count())?;
+            with_element(Vec::from_iter(array.children()), at, change(array.child(at))?.root())
         }
         _ => Err(PgError::new(code::INVALID_PARAMETER_VALUE, "cannot replace existing key")
             .detail("The path assumes key is a composite object, but it is a scalar value.")),
@@ -62,13 +58,19 @@ fn set_at_path(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgRe
 /// PostgreSQL's memory limit for an array under construction.
 const MAX_PADDED_ELEMENTS: usize = 1 << 25;
 
-fn check_array_padding_limit(elements: usize) -> PgResult<()> {
-    if elements <= MAX_PADDED_ELEMENTS {
-        return Ok(());
+/// Returns an array of `items` with `new` at an index, padded with nulls if that is past the end.
+fn with_element<'a>(mut items: Vec<JsonbRef<'a>>, at: usize, new: JsonbRef<'a>) -> PgResult<JsonbValue> {
+    if at >= items.len() {
+        if at > MAX_PADDED_ELEMENTS {
+            let message =
+                format!("number of jsonb array elements exceeds the maximum allowed ({MAX_PADDED_ELEMENTS})");
+            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        crate::memory::check_allocation(at * size_of::<JsonbRef<'_>>())?;
+        items.resize(at + 1, JsonbRef::NULL);
     }
-    let message =
-        format!("number of jsonb array elements exceeds the maximum allowed ({MAX_PADDED_ELEMENTS})");
-    Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message))
+    items[at] = new;
+    JsonbValue::array(&items)
 }
 
 /// Returns the array index that a path step refers to. Negative indexes count from the end.
@@ -86,42 +88,29 @@ fn element_index(step: &str, level: usize, len: usize) -> PgResult<usize> {
 }
 
 /// Wraps `new` in the containers that the remaining path steps require.
-fn build_missing_path(path: &[String], new: Jsonb) -> PgResult<Jsonb> {
-    path.iter().rev().try_fold(new, |inner, step| match path_index(step) {
-        Some(index) => {
-            let before = usize::try_from(index).unwrap_or(0);
-            check_array_padding_limit(before)?;
-            crate::limits::check_jsonb_size(inner.memory_bytes() + before * size_of::<Jsonb>())?;
-            let mut items = vec![Jsonb::Null; before];
-            items.push(inner);
-            Jsonb::array(items)
+fn build_missing_path(path: &[String], new: JsonbRef<'_>) -> PgResult<JsonbValue> {
+    path.iter().rev().try_fold(new.to_value()?, |inner, step| {
+        crate::interrupts::check()?;
+        match path_index(step) {
+            Some(index) => with_element(Vec::new(), usize::try_from(index).unwrap_or(0), inner.root()),
+            None => JsonbValue::object(vec![(JsonbRef::string(step), inner.root())]),
         }
-        None => Jsonb::object(vec![(step.as_str().into(), inner)]),
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Datum, PlainEnv, io, types};
-
-    fn parse_jsonb(text: &str) -> Jsonb {
-        match io::input(types::JSONB, -1, text, &PlainEnv::default()) {
-            Ok(Datum::Jsonb(value)) => Jsonb::clone(&value),
-            other => panic!("{other:?}"),
-        }
-    }
 
     #[test]
     fn missing_containers_are_created() {
         let check = |old: Option<&str>, path: &[&str], expect: Result<&str, &str>| {
             let path: Vec<String> = path.iter().map(|step| (*step).to_string()).collect();
             let index = path_index(&path[0]).is_some();
-            let result = assign_jsonb(old.map(parse_jsonb).as_ref(), &path, index, parse_jsonb("7"));
-            let text = result.map(|value| {
-                let datum = value.into_datum();
-                io::output_string(&datum, types::JSONB, &PlainEnv::default()).expect("it prints")
-            });
+            let [before, new] =
+                [old, Some("7")].map(|text| text.map(|text| JsonbValue::from_text(text).unwrap()));
+            let [before, new] = [&before, &new].map(|value| value.as_ref().map(JsonbValue::root));
+            let text = assign_jsonb(before, &path, index, new).map(|value| value.root().view().to_text());
             assert_eq!(text.as_deref().map_err(PgError::message), expect, "{old:?} {path:?}");
         };
         check(None, &["a"], Ok(r#"{"a": 7}"#));

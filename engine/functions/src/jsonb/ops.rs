@@ -1,126 +1,131 @@
 //! Operators over `jsonb`: comparison, containment, existence, concatenation, and casts to plain types.
 
-use crate::args::{FromDatum, arg, builtins};
+use super::JsonbBuilder;
+use crate::args::{arg, builtins};
 use crate::hash::HashWidth;
 use crate::numeric::Numeric;
-use crate::{ArrayValue, CallContext, Datum, Jsonb, JsonbValue, json};
+use crate::{ArrayValue, CallContext, Datum, Jsonb, JsonbRef, JsonbValue, json};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-fn compare_jsonb(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<Ordering> {
-    Ok(a.compare_collated(b, crate::collation::jsonb_collator(ctx.env)?))
+fn compare_jsonb(ctx: &CallContext<'_>, a: JsonbRef<'_>, b: JsonbRef<'_>) -> PgResult<Ordering> {
+    Ok(a.compare(b, crate::collation::jsonb_collator(ctx.env)?))
 }
 
-fn cmp(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<i32> {
+fn cmp(ctx: &CallContext<'_>, a: JsonbRef<'_>, b: JsonbRef<'_>) -> PgResult<i32> {
     Ok(compare_jsonb(ctx, a, b)? as i32)
 }
 
-fn eq(a: &Jsonb, b: &Jsonb) -> bool {
-    a.compare(b).is_eq()
+fn eq(a: JsonbRef<'_>, b: JsonbRef<'_>) -> bool {
+    a.compare(b, None).is_eq()
 }
 
-fn ne(a: &Jsonb, b: &Jsonb) -> bool {
-    a.compare(b).is_ne()
+fn ne(a: JsonbRef<'_>, b: JsonbRef<'_>) -> bool {
+    a.compare(b, None).is_ne()
 }
 
-fn lt(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
+fn lt(ctx: &CallContext<'_>, a: JsonbRef<'_>, b: JsonbRef<'_>) -> PgResult<bool> {
     Ok(compare_jsonb(ctx, a, b)?.is_lt())
 }
 
-fn le(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
+fn le(ctx: &CallContext<'_>, a: JsonbRef<'_>, b: JsonbRef<'_>) -> PgResult<bool> {
     Ok(compare_jsonb(ctx, a, b)?.is_le())
 }
 
-fn gt(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
+fn gt(ctx: &CallContext<'_>, a: JsonbRef<'_>, b: JsonbRef<'_>) -> PgResult<bool> {
     Ok(compare_jsonb(ctx, a, b)?.is_gt())
 }
 
-fn ge(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
+fn ge(ctx: &CallContext<'_>, a: JsonbRef<'_>, b: JsonbRef<'_>) -> PgResult<bool> {
     Ok(compare_jsonb(ctx, a, b)?.is_ge())
 }
 
-fn hash(value: &Jsonb) -> i32 {
+fn hash(value: JsonbRef<'_>) -> i32 {
     value.hash(HashWidth::Bits32) as i32
 }
 
-fn hash_extended(value: &Jsonb, seed: i64) -> i64 {
+fn hash_extended(value: JsonbRef<'_>, seed: i64) -> i64 {
     value.hash(HashWidth::Bits64(seed as u64)) as i64
 }
 
 /// Whether `whole` contains `part` (the `@>` operator). An array also contains a scalar that is one of its elements.
-fn contains(whole: &JsonbValue, part: &Jsonb) -> PgResult<bool> {
-    if let (true, Jsonb::Object(members)) = (whole.is_object(), part) {
-        // Decode only the members that `part` names.
-        return crate::interrupts::all_interruptibly(members, |(key, value)| {
-            whole.field(key).map_or(Ok(false), |found| contains_nested(&found, value))
-        });
-    }
-    match (&**whole, part) {
-        (Jsonb::Array(items), scalar) if scalar.is_scalar() => Ok(items.contains(scalar)),
-        _ => contains_nested(whole, part),
-    }
+fn contains(whole: JsonbRef<'_>, part: JsonbRef<'_>) -> PgResult<bool> {
+    if whole.is_array() && part.is_scalar() { has_element(whole, part) } else { contains_nested(whole, part) }
 }
 
-fn contains_nested(whole: &Jsonb, part: &Jsonb) -> PgResult<bool> {
-    use crate::interrupts::{all_interruptibly, any_interruptibly};
-    match (whole, part) {
-        (Jsonb::Object(_), Jsonb::Object(members)) => all_interruptibly(members, |(key, value)| {
-            whole.member(key).map_or(Ok(false), |found| contains_nested(found, value))
-        }),
-        (Jsonb::Array(items), Jsonb::Array(wanted)) => {
-            all_interruptibly(wanted, |wanted| match wanted.is_scalar() {
-                true => Ok(items.contains(wanted)),
-                false => any_interruptibly(items, |item| contains_nested(item, wanted)),
-            })
+fn contains_nested(whole: JsonbRef<'_>, part: JsonbRef<'_>) -> PgResult<bool> {
+    if whole.is_object() && part.is_object() {
+        for (key, wanted) in part.members() {
+            crate::interrupts::check_periodically()?;
+            let found = whole.find_key(key.bytes).ok().and_then(|at| whole.child(at));
+            if !found.map_or(Ok(false), |found| contains_nested(found, wanted))? {
+                return Ok(false);
+            }
         }
-        _ => Ok(whole == part),
+    } else if whole.is_array() && part.is_array() {
+        for wanted in part.children() {
+            if !has_element(whole, wanted)? {
+                return Ok(false);
+            }
+        }
+    } else {
+        return Ok(whole.is_same_scalar(part));
     }
+    Ok(true)
 }
 
-fn is_contained_in(part: &Jsonb, whole: &JsonbValue) -> PgResult<bool> {
+/// Whether an element of an array contains a value.
+fn has_element(array: JsonbRef<'_>, wanted: JsonbRef<'_>) -> PgResult<bool> {
+    crate::interrupts::check()?;
+    if wanted.is_scalar() {
+        return Ok(array.children().any(|item| item.is_same_scalar(wanted)));
+    }
+    for item in array.children() {
+        if contains_nested(item, wanted)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn is_contained_in(part: JsonbRef<'_>, whole: JsonbRef<'_>) -> PgResult<bool> {
     contains(whole, part)
 }
 
 /// Whether a string is a key of the object, an element of the array, or the scalar itself.
-fn exists(value: &JsonbValue, key: &str) -> bool {
+fn exists(value: JsonbRef<'_>, key: &str) -> bool {
     if value.is_object() {
-        return value.has_field(key);
+        return value.find_key(key.as_bytes()).is_ok();
     }
-    let is_key = |item: &Jsonb| matches!(item, Jsonb::String(text) if &**text == key);
-    match &**value {
-        Jsonb::Array(items) => items.iter().any(is_key),
-        scalar => is_key(scalar),
-    }
+    value.children().chain([value]).any(|item| item.string_bytes() == Some(key.as_bytes()))
 }
 
-fn exists_any(value: &JsonbValue, keys: &ArrayValue) -> PgResult<bool> {
+fn exists_any(value: JsonbRef<'_>, keys: &ArrayValue) -> PgResult<bool> {
     crate::interrupts::any_interruptibly(&keys.elems, |key| {
         Ok(matches!(key, Datum::Text(key) if exists(value, key)))
     })
 }
 
-fn exists_all(value: &JsonbValue, keys: &ArrayValue) -> PgResult<bool> {
+fn exists_all(value: JsonbRef<'_>, keys: &ArrayValue) -> PgResult<bool> {
     crate::interrupts::all_interruptibly(&keys.elems, |key| {
         Ok(!matches!(key, Datum::Text(key) if !exists(value, key)))
     })
 }
 
 /// The `||` operator: two objects are merged, and any other operands are concatenated into one array.
-fn concat(a: &Jsonb, b: &Jsonb) -> PgResult<Jsonb> {
-    crate::limits::check_jsonb_size(a.memory_bytes() + b.memory_bytes())?;
-    if let (Jsonb::Object(a), Jsonb::Object(b)) = (a, b) {
-        return Jsonb::object(a.iter().chain(b).cloned().collect());
+fn concat(a: JsonbRef<'_>, b: JsonbRef<'_>) -> PgResult<JsonbValue> {
+    crate::memory::check_allocation((a.child_count() + b.child_count()) * 2 * size_of::<JsonbRef<'_>>())?;
+    if a.is_object() && b.is_object() {
+        return JsonbValue::object(a.members().chain(b.members()).collect());
     }
-    let items = |value: &Jsonb| match value {
-        Jsonb::Array(items) => items.clone(),
-        other => vec![other.clone()],
-    };
-    let mut all = items(a);
-    all.extend(items(b));
-    Jsonb::array(all)
+    let mut all = Vec::with_capacity(a.child_count() + b.child_count() + 2);
+    for value in [a, b] {
+        if value.is_array() { all.extend(value.children()) } else { all.push(value) }
+    }
+    JsonbValue::array(&all)
 }
 
-fn pretty(value: &Jsonb) -> PgResult<String> {
+fn pretty(value: JsonbRef<'_>) -> PgResult<String> {
     crate::limits::reserve_for_string(json::text::indentation_bytes(value, 0))?;
     let mut out = Vec::new();
     json::text::write_pretty(value, &mut out);
@@ -128,31 +133,31 @@ fn pretty(value: &Jsonb) -> PgResult<String> {
 }
 
 fn strip_nulls(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(without_nulls(arg(args, 0)?, matches!(args, [_, Datum::Bool(true)])).into_datum())
+    let mut out = JsonbBuilder::new();
+    push_without_nulls(arg(args, 0)?, matches!(args, [_, Datum::Bool(true)]), &mut out)?;
+    out.to_value().map(Datum::Jsonb)
 }
 
-fn without_nulls(value: &Jsonb, in_arrays: bool) -> Jsonb {
-    match value {
-        Jsonb::Array(items) => Jsonb::Array(
-            items
-                .iter()
-                .filter(|item| !(in_arrays && **item == Jsonb::Null))
-                .map(|item| without_nulls(item, in_arrays))
-                .collect(),
-        ),
-        Jsonb::Object(members) => Jsonb::Object(
-            members
-                .iter()
-                .filter(|(_, value)| *value != Jsonb::Null)
-                .map(|(key, value)| (key.clone(), without_nulls(value, in_arrays)))
-                .collect(),
-        ),
-        scalar => scalar.clone(),
+fn push_without_nulls(value: JsonbRef<'_>, in_arrays: bool, out: &mut JsonbBuilder) -> PgResult<()> {
+    let height = out.height();
+    if value.is_object() {
+        for (key, member) in value.members().filter(|(_, member)| !member.is_null()) {
+            out.push(key)?;
+            push_without_nulls(member, in_arrays, out)?;
+        }
+        out.close_object(height)
+    } else if value.is_array() {
+        for item in value.children().filter(|item| !(in_arrays && item.is_null())) {
+            push_without_nulls(item, in_arrays, out)?;
+        }
+        out.close_array(height)
+    } else {
+        out.push(value)
     }
 }
 
 /// The error for casting a `jsonb` value to a type that does not match its kind.
-fn cannot_cast_error(value: &Jsonb, target: &str) -> PgError {
+fn cannot_cast_error(value: &Jsonb<'_>, target: &str) -> PgError {
     let kind = match value {
         Jsonb::Null => "null",
         Jsonb::String(_) => "string",
@@ -165,58 +170,48 @@ fn cannot_cast_error(value: &Jsonb, target: &str) -> PgError {
 }
 
 /// Whether a cast converts this value to SQL NULL.
-fn casts_to_null(value: &Jsonb) -> bool {
+fn casts_to_null(value: &Jsonb<'_>) -> bool {
     matches!(value, Jsonb::Null) && redoubt_version::Behavior::JsonbNullCastsToNull.is_enabled()
 }
 
-fn to_bool(value: &Jsonb) -> PgResult<Option<bool>> {
+fn to_bool(value: Jsonb<'_>) -> PgResult<Option<bool>> {
     match value {
-        Jsonb::Bool(value) => Ok(Some(*value)),
-        other if casts_to_null(other) => Ok(None),
-        other => Err(cannot_cast_error(other, "boolean")),
+        Jsonb::Bool(value) => Ok(Some(value)),
+        other if casts_to_null(&other) => Ok(None),
+        other => Err(cannot_cast_error(&other, "boolean")),
     }
 }
 
-fn number_for_cast(value: &Jsonb, target: &str) -> PgResult<Option<Numeric>> {
+fn number_for_cast(value: Jsonb<'_>, target: &str) -> PgResult<Option<Numeric>> {
     match value {
-        Jsonb::Number(value) => Ok(Some(value.clone())),
-        other if casts_to_null(other) => Ok(None),
-        other => Err(cannot_cast_error(other, target)),
+        Jsonb::Number(value) => Ok(Some(value)),
+        other if casts_to_null(&other) => Ok(None),
+        other => Err(cannot_cast_error(&other, target)),
     }
 }
 
-fn to_numeric(value: &Jsonb) -> PgResult<Option<Numeric>> {
+fn to_numeric(value: Jsonb<'_>) -> PgResult<Option<Numeric>> {
     number_for_cast(value, "numeric")
 }
 
-/// Converts the number as a cast from `numeric` does.
-fn cast_via_numeric(cast: &str, target: &str, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Some(number) = number_for_cast(FromDatum::from_datum(arg(args, 0)?)?, target)? else {
-        return Ok(Datum::Null);
-    };
-    let cast = crate::find_builtin_by_prosrc(cast)
-        .ok_or_else(|| PgError::internal("a cast of numeric is missing"))?;
-    cast(ctx, &[Datum::numeric(number)])
+fn to_int2(value: Jsonb<'_>) -> PgResult<Option<i16>> {
+    number_for_cast(value, "smallint")?.as_ref().map(crate::numeric::ops::to_int2).transpose()
 }
 
-fn to_int2(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    cast_via_numeric("numeric_int2", "smallint", ctx, args)
+fn to_int4(value: Jsonb<'_>) -> PgResult<Option<i32>> {
+    number_for_cast(value, "integer")?.as_ref().map(crate::numeric::ops::to_int4).transpose()
 }
 
-fn to_int4(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    cast_via_numeric("numeric_int4", "integer", ctx, args)
+fn to_int8(value: Jsonb<'_>) -> PgResult<Option<i64>> {
+    number_for_cast(value, "bigint")?.as_ref().map(crate::numeric::ops::to_int8).transpose()
 }
 
-fn to_int8(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    cast_via_numeric("numeric_int8", "bigint", ctx, args)
+fn to_float4(value: Jsonb<'_>) -> PgResult<Option<f32>> {
+    number_for_cast(value, "real")?.as_ref().map(crate::numeric::ops::to_float4).transpose()
 }
 
-fn to_float4(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    cast_via_numeric("numeric_float4", "real", ctx, args)
-}
-
-fn to_float8(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    cast_via_numeric("numeric_float8", "double precision", ctx, args)
+fn to_float8(value: Jsonb<'_>) -> PgResult<Option<f64>> {
+    number_for_cast(value, "double precision")?.as_ref().map(crate::numeric::ops::to_float8).transpose()
 }
 
 builtins! {
@@ -239,9 +234,9 @@ builtins! {
     "jsonb_strip_nulls" = strip_nulls;
     "jsonb_bool" = to_bool: 1;
     "jsonb_numeric" = to_numeric: 1;
-    "jsonb_int2" = to_int2;
-    "jsonb_int4" = to_int4;
-    "jsonb_int8" = to_int8;
-    "jsonb_float4" = to_float4;
-    "jsonb_float8" = to_float8;
+    "jsonb_int2" = to_int2: 1;
+    "jsonb_int4" = to_int4: 1;
+    "jsonb_int8" = to_int8: 1;
+    "jsonb_float4" = to_float4: 1;
+    "jsonb_float8" = to_float8: 1;
 }

@@ -58,7 +58,7 @@ impl Conversion {
         )
     }
 
-    fn invalid_argument_error<T>(self, value: &Jsonb, is_infinite: bool) -> PathResult<T> {
+    fn invalid_argument_error<T>(self, value: &Jsonb<'_>, is_infinite: bool) -> PathResult<T> {
         let (method, type_name) = (format!("jsonpath item method .{}()", self.name), self.type_name);
         let text = value.as_text().unwrap_or_default();
         let message = match (redoubt_version::Behavior::JsonpathErrorsShowArgument.is_enabled(), value) {
@@ -81,7 +81,7 @@ impl<'a> Evaluation<'a, '_> {
         item: &Item<'a>,
     ) -> PathResult<Item<'a>> {
         let is_plain = item.datetime().is_none();
-        let made = match (method.target_type, item.value()) {
+        let made = match (method.target_type, &*item.value()) {
             (_, Jsonb::String(text)) if method.is_datetime() && is_plain => {
                 return Ok(Item::from_datetime(self.convert_to_datetime(method, modifiers, text)?)?);
             }
@@ -89,7 +89,7 @@ impl<'a> Evaluation<'a, '_> {
                 return method.wrong_item_type_error(BAD_DATETIME_SQLSTATE, "string");
             }
             (types::TEXT, value) => match value.as_text().filter(|_| value.is_scalar()) {
-                Some(text) => Jsonb::string(text)?,
+                Some(text) => return Ok(Item::from_string(&text)?),
                 None => {
                     return method.wrong_item_type_error(
                         NON_NUMERIC_SQLSTATE,
@@ -97,7 +97,7 @@ impl<'a> Evaluation<'a, '_> {
                     );
                 }
             },
-            (types::BOOL, value @ Jsonb::Bool(_)) => value.clone(),
+            (types::BOOL, Jsonb::Bool(truth)) => Jsonb::Bool(*truth),
             (_, value @ (Jsonb::Number(_) | Jsonb::String(_))) if is_plain => {
                 self.convert_scalar(method, modifiers, value)?
             }
@@ -111,13 +111,18 @@ impl<'a> Evaluation<'a, '_> {
     }
 
     /// Calls a built-in function.
-    pub(super) fn call_builtin(&self, function: &str, args: &[Datum]) -> PgResult<Datum> {
+    fn call_builtin(&self, function: &str, args: &[Datum]) -> PgResult<Datum> {
         crate::find_builtin_by_prosrc(function).ok_or_else(|| PgError::internal("a function is missing"))?(
             self.ctx, args,
         )
     }
 
-    fn convert_scalar(&self, method: Conversion, modifiers: &[Numeric], value: &Jsonb) -> PathResult<Jsonb> {
+    fn convert_scalar(
+        &self,
+        method: Conversion,
+        modifiers: &[Numeric],
+        value: &Jsonb<'_>,
+    ) -> PathResult<Jsonb<'static>> {
         let text = value.as_text().unwrap_or_default();
         let read = |type_oid, typmod| io::input(type_oid, typmod, &text, self.ctx.env);
         let converted = match (method.target_type, value) {
@@ -138,7 +143,7 @@ impl<'a> Evaluation<'a, '_> {
             Ok(Datum::Bool(truth)) => return Ok(Jsonb::Bool(truth)),
             Ok(Datum::Int4(number)) => Numeric::from(i64::from(number)),
             Ok(Datum::Int8(number)) => Numeric::from(number),
-            Ok(Datum::Float8(_)) if matches!(value, Jsonb::Number(_)) => return Ok(value.clone()),
+            Ok(Datum::Float8(_)) if let Jsonb::Number(number) = value => number.clone(),
             Ok(float @ Datum::Float8(_)) => {
                 self.call_builtin("float8_numeric", &[float])?.as_numeric()?.clone()
             }

@@ -7,10 +7,10 @@ mod arithmetic;
 mod methods;
 
 use crate::jsonpath::datetime::DateTime;
-use crate::jsonpath::item::Item;
+use crate::jsonpath::item::{Item, Items};
 use crate::jsonpath::{BinaryOp, JsonPath, Method, Step, StepChain, UnaryOp};
 use crate::numeric::Numeric;
-use crate::{CallContext, Jsonb};
+use crate::{CallContext, Jsonb, JsonbRef};
 use redoubt_error::{PgError, SqlState, code};
 
 /// An error during evaluation.
@@ -49,7 +49,7 @@ pub(crate) enum Variables<'a> {
     /// No variables were passed, and every variable reference evaluates to null.
     None,
     /// Variables are the members of this object.
-    Object(&'a Jsonb),
+    Object(JsonbRef<'a>),
     /// Variables come from a PASSING clause.
     PassingClause(&'a [(&'a str, Item<'a>)]),
 }
@@ -60,7 +60,7 @@ pub(super) fn suppressible_error<T>(code: SqlState, message: impl Into<String>) 
 
 /// The vector that collects results. `None` if the caller only tests whether a result exists, which may end the
 /// evaluation early.
-pub(crate) type ResultSink<'f, 'a> = Option<&'f mut Vec<Item<'a>>>;
+pub(crate) type ResultSink<'f, 'a> = Option<&'f mut Items<'a>>;
 
 /// The state of one path evaluation.
 pub(crate) struct Evaluation<'a, 'c> {
@@ -77,6 +77,7 @@ pub(crate) struct Evaluation<'a, 'c> {
     /// The length of the array whose subscript is being evaluated. It gives the `jsonpath` keyword `last` its value.
     subscripted_array_len: Option<usize>,
     next_object_id: i64,
+    computes_offsets: bool,
     /// The current recursion depth.
     depth: usize,
 }
@@ -92,18 +93,18 @@ const MAX_DEPTH: usize = 25_000;
 /// Returns a [`PathError`]. Results found before the error remain in `found`.
 pub(crate) fn evaluate<'a, 'c>(
     ctx: &'c CallContext<'c>,
-    path: &JsonPath,
-    value: &'a Jsonb,
+    path: &'a JsonPath,
+    value: &Jsonb<'a>,
     vars: Variables<'a>,
     may_use_session_zone: bool,
     found: ResultSink<'_, 'a>,
 ) -> PathResult<bool> {
-    if matches!(vars, Variables::Object(vars) if !matches!(vars, Jsonb::Object(_))) {
+    if matches!(vars, Variables::Object(vars) if !vars.is_object()) {
         let error = PgError::new(code::INVALID_PARAMETER_VALUE, "\"vars\" argument is not an object");
         let detail = "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.";
         return Err(PathError::Hard(error.detail(detail)));
     }
-    let root = Item::root(value, 0);
+    let root = Item::root(value.clone(), 0).with_offsets(path.has_keyvalue);
     let mut evaluation = Evaluation {
         ctx,
         vars,
@@ -118,11 +119,12 @@ pub(crate) fn evaluate<'a, 'c>(
             Variables::Object(_) => 2,
             Variables::PassingClause(all) => 1 + all.len() as i64,
         },
+        computes_offsets: path.has_keyvalue,
         depth: 0,
     };
     if !path.is_lax && found.is_none() {
         // Strict mode must evaluate everything, because a later item may raise an error.
-        let mut all = Vec::new();
+        let mut all = Items::new();
         evaluation.execute(&path.expr.0, &root, Some(&mut all))?;
         return Ok(!all.is_empty());
     }
@@ -132,7 +134,7 @@ pub(crate) fn evaluate<'a, 'c>(
 impl<'a> Evaluation<'a, '_> {
     pub(crate) fn execute(
         &mut self,
-        steps: &[Step],
+        steps: &'a [Step],
         item: &Item<'a>,
         found: ResultSink<'_, 'a>,
     ) -> PathResult<bool> {
@@ -142,7 +144,7 @@ impl<'a> Evaluation<'a, '_> {
     /// Continues with the step after the current one, or emits the item if there is none.
     fn execute_next_step(
         &mut self,
-        steps: &[Step],
+        steps: &'a [Step],
         item: Item<'a>,
         found: ResultSink<'_, 'a>,
     ) -> PathResult<bool> {
@@ -156,7 +158,7 @@ impl<'a> Evaluation<'a, '_> {
 
     fn execute_with_depth_check(
         &mut self,
-        steps: &[Step],
+        steps: &'a [Step],
         item: &Item<'a>,
         found: ResultSink<'_, 'a>,
         unwrap: bool,
@@ -175,12 +177,12 @@ impl<'a> Evaluation<'a, '_> {
     /// to each element instead.
     fn execute_unwrapping(
         &mut self,
-        steps: &[Step],
+        steps: &'a [Step],
         item: &Item<'a>,
         mut found: ResultSink<'_, 'a>,
         unwrap: bool,
     ) -> PathResult<bool> {
-        self.ctx.env.check_interrupts()?;
+        crate::interrupts::check()?;
         let unwraps = matches!(
             steps[0],
             Step::Key(_)
@@ -220,11 +222,9 @@ impl<'a> Evaluation<'a, '_> {
             Step::Number(value) => {
                 self.execute_next_step(steps, Item::from_computed_value(Jsonb::Number(value.clone())), found)
             }
-            Step::String(value) => self.execute_next_step(
-                steps,
-                Item::from_computed_value(Jsonb::String(value.as_str().into())),
-                found,
-            ),
+            Step::String(value) => {
+                self.execute_next_step(steps, Item::from_computed_value(Jsonb::String(value)), found)
+            }
             Step::Variable(name) => {
                 let value = self.lookup_variable(name)?;
                 self.execute_next_step(steps, value, found)
@@ -238,7 +238,7 @@ impl<'a> Evaluation<'a, '_> {
                 let last = Numeric::from(len as i64 - 1);
                 self.execute_next_step(steps, Item::from_computed_value(Jsonb::Number(last)), found)
             }
-            Step::Key(key) => match item.member(key) {
+            Step::Key(key) => match item.member(key)? {
                 Some(member) => self.execute_next_step(steps, member, found),
                 None if self.ignore_structural_errors => Ok(false),
                 None if item.is_object() => suppressible_error(
@@ -306,7 +306,7 @@ impl<'a> Evaluation<'a, '_> {
                 self.execute_next_step(steps, self.convert(*method, args, item)?, found)
             }
             Step::Datetime(template) => {
-                let Jsonb::String(text) = item.value() else {
+                let Jsonb::String(text) = *item.value() else {
                     return suppressible_error(
                         code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
                         "jsonpath item method .datetime() can only be applied to a string",
@@ -338,10 +338,13 @@ impl<'a> Evaluation<'a, '_> {
     fn lookup_variable(&self, name: &str) -> PathResult<Item<'a>> {
         let found = match self.vars {
             Variables::None => Some(Item::from_computed_value(Jsonb::Null)),
-            Variables::Object(vars) => Item::root(vars, 1).member(name),
-            Variables::PassingClause(all) => {
-                all.iter().find(|(known, _)| *known == name).map(|(_, item)| item.clone())
+            Variables::Object(vars) => {
+                Item::root(vars.view(), 1).with_offsets(self.computes_offsets).member(name)?
             }
+            Variables::PassingClause(all) => all
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, item)| item.clone().with_offsets(self.computes_offsets)),
         };
         found.ok_or_else(|| {
             let message = format!("could not find jsonpath variable \"{name}\"");
@@ -352,7 +355,7 @@ impl<'a> Evaluation<'a, '_> {
     /// Applies the steps, if any, to every element or member value of a container.
     fn execute_on_children(
         &mut self,
-        steps: &[Step],
+        steps: &'a [Step],
         item: &Item<'a>,
         found: ResultSink<'_, 'a>,
         unwrap_arrays: bool,
@@ -369,7 +372,7 @@ impl<'a> Evaluation<'a, '_> {
     /// Applies the remaining path steps to each value nested in a container whose depth is within `levels`.
     fn execute_on_descendants(
         &mut self,
-        steps: &[Step],
+        steps: &'a [Step],
         item: &Item<'a>,
         mut found: ResultSink<'_, 'a>,
         level: u32,
@@ -380,6 +383,7 @@ impl<'a> Evaluation<'a, '_> {
             return Ok(false);
         }
         for part in item.children() {
+            let part = part?;
             let leaves_only = levels.first == u32::MAX && levels.last == u32::MAX;
             if level >= levels.first || leaves_only && !part.is_container() {
                 if steps.is_empty() {
@@ -414,8 +418,8 @@ impl<'a> Evaluation<'a, '_> {
 
     fn execute_subscripts(
         &mut self,
-        subscripts: &[(StepChain, Option<StepChain>)],
-        steps: &[Step],
+        subscripts: &'a [(StepChain, Option<StepChain>)],
+        steps: &'a [Step],
         item: &Item<'a>,
         mut found: ResultSink<'_, 'a>,
     ) -> PathResult<bool> {
@@ -434,7 +438,7 @@ impl<'a> Evaluation<'a, '_> {
                 );
             }
             for at in from.max(0)..=to.min(len - 1) {
-                let part = if item.is_array() { item.element(at as usize) } else { Some(item.clone()) };
+                let part = if item.is_array() { item.child(at as usize)? } else { Some(item.clone()) };
                 let Some(part) = part else { continue };
                 any = self.execute_next_step(steps, part, found.as_deref_mut())?;
                 if any && found.is_none() {
@@ -445,12 +449,12 @@ impl<'a> Evaluation<'a, '_> {
         Ok(any)
     }
 
-    fn eval_array_index(&mut self, chain: &StepChain, item: &Item<'a>) -> PathResult<i64> {
-        let mut values = Vec::new();
+    fn eval_array_index(&mut self, chain: &'a StepChain, item: &Item<'a>) -> PathResult<i64> {
+        let mut values = Items::new();
         self.execute(&chain.0, item, Some(&mut values))?;
         let [value] = &values[..] else { return invalid_subscript_error() };
-        let Jsonb::Number(number) = value.value() else { return invalid_subscript_error() };
-        let index = number.clone().truncated(0).to_i64().filter(|index| i32::try_from(*index).is_ok());
+        let Jsonb::Number(number) = value.value().into_owned() else { return invalid_subscript_error() };
+        let index = number.truncated(0).to_i64().filter(|index| i32::try_from(*index).is_ok());
         index.map_or_else(
             || {
                 suppressible_error(
@@ -462,23 +466,26 @@ impl<'a> Evaluation<'a, '_> {
         )
     }
 
-    /// Evaluates an operand to its items. With `unwrap`, in lax mode, arrays are replaced by their elements.
+    /// Evaluates an operand, and appends its items to the empty list `values`. With `unwrap`, in lax mode, arrays are
+    /// replaced by their elements.
     pub(crate) fn eval_operand(
         &mut self,
-        chain: &StepChain,
+        chain: &'a StepChain,
         item: &Item<'a>,
         unwrap: bool,
-    ) -> PathResult<Vec<Item<'a>>> {
-        let mut values = Vec::new();
-        self.execute(&chain.0, item, Some(&mut values))?;
-        if !(unwrap && self.lax) {
-            return Ok(values);
+        values: &mut Items<'a>,
+    ) -> PathResult<()> {
+        self.execute(&chain.0, item, Some(values))?;
+        if unwrap && self.lax && values.iter().any(Item::is_array) {
+            for value in std::mem::take(values) {
+                if value.is_array() {
+                    value.children().try_for_each(|child| child.map(|child| values.push(child)))?;
+                } else {
+                    values.push(value);
+                }
+            }
         }
-        let mut unwrapped = Vec::with_capacity(values.len());
-        for value in values {
-            if value.is_array() { unwrapped.extend(value.children()) } else { unwrapped.push(value) }
-        }
-        Ok(unwrapped)
+        Ok(())
     }
 }
 

@@ -1,9 +1,9 @@
 //! `jsonb_path_exists`, `jsonb_path_query` and related functions.
 
-use crate::args::{arg, builtins};
+use crate::args::{IntoDatum, arg, builtins};
 use crate::jsonpath::JsonPath;
 use crate::jsonpath::exec::{PathError, Variables, evaluate};
-use crate::jsonpath::item::Item;
+use crate::jsonpath::item::{Items, items_to_array};
 use crate::set_returning::{Rows, SrfTable};
 use crate::{CallContext, Datum, Jsonb};
 use redoubt_error::{PgError, PgResult, code};
@@ -11,7 +11,7 @@ use redoubt_error::{PgError, PgResult, code};
 /// The arguments shared by the `jsonb_path_*` functions. The operators `@?` and `@@` take only the value and the path,
 /// and always suppress errors.
 struct PathCallArgs<'a> {
-    value: &'a Jsonb,
+    value: Jsonb<'a>,
     path: &'a JsonPath,
     vars: Variables<'a>,
     silent: bool,
@@ -29,9 +29,9 @@ impl<'a> PathCallArgs<'a> {
         Ok(PathCallArgs { value: arg(args, 0)?, path: arg(args, 1)?, vars, silent, may_use_session_zone })
     }
 
-    fn evaluate_items(&self, ctx: &CallContext<'_>) -> PgResult<Vec<Item<'a>>> {
-        let mut found = Vec::new();
-        match evaluate(ctx, self.path, self.value, self.vars, self.may_use_session_zone, Some(&mut found)) {
+    fn evaluate_items(&self, ctx: &CallContext<'_>) -> PgResult<Items<'a>> {
+        let mut found = Items::new();
+        match evaluate(ctx, self.path, &self.value, self.vars, self.may_use_session_zone, Some(&mut found)) {
             Ok(_) => Ok(found),
             Err(PathError::Suppressible(_)) if self.silent => Ok(found),
             Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
@@ -41,7 +41,7 @@ impl<'a> PathCallArgs<'a> {
 
 fn exists<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let call = PathCallArgs::from_args(args, TZ)?;
-    match evaluate(ctx, call.path, call.value, call.vars, call.may_use_session_zone, None) {
+    match evaluate(ctx, call.path, &call.value, call.vars, call.may_use_session_zone, None) {
         Ok(found) => Ok(Datum::Bool(found)),
         Err(PathError::Suppressible(_)) if call.silent => Ok(Datum::Null),
         Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
@@ -51,7 +51,7 @@ fn exists<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Dat
 fn matches<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let call = PathCallArgs::from_args(args, TZ)?;
     if let [item] = &call.evaluate_items(ctx)?[..] {
-        match item.value() {
+        match &*item.value() {
             Jsonb::Bool(value) => return Ok(Datum::Bool(*value)),
             Jsonb::Null => return Ok(Datum::Null),
             _ => {}
@@ -66,24 +66,23 @@ fn matches<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
 
 fn query_array<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let items = PathCallArgs::from_args(args, TZ)?.evaluate_items(ctx)?;
-    Jsonb::array(items.into_iter().map(copy_item).collect::<PgResult<_>>()?).map(Jsonb::into_datum)
-}
-
-/// Copies an item's value, checking for interrupts. One result item can be nested in another, so copying them all can
-/// produce far more data than the document holds.
-fn copy_item(item: Item<'_>) -> PgResult<Jsonb> {
-    crate::interrupts::check_interrupts_if_memory_use_is_high().map(|()| item.into_value())
+    items_to_array(&items).map(Datum::Jsonb)
 }
 
 fn query_first<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let first = PathCallArgs::from_args(args, TZ)?.evaluate_items(ctx)?.into_iter().next();
-    Ok(first.map_or(Datum::Null, |item| item.into_value().into_datum()))
+    first.map(|item| item.value().to_value()).into_datum()
 }
 
 fn query<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let items = PathCallArgs::from_args(args, TZ)?.evaluate_items(ctx)?;
-    let values: Vec<_> = items.into_iter().map(copy_item).collect::<PgResult<_>>()?;
-    Ok(Box::new(values.into_iter().map(|value| Ok(value.into_datum()))))
+    // One item can be nested in another, so their copies can be far larger than the document.
+    let mut values = Vec::new();
+    for item in &items {
+        crate::interrupts::check_interrupts_if_memory_use_is_high()?;
+        values.push(Datum::Jsonb(item.value().to_value()?));
+    }
+    Ok(Box::new(values.into_iter().map(Ok)))
 }
 
 builtins! {
@@ -113,13 +112,13 @@ mod tests {
         let ctx = CallContext::new(&env);
         let path = crate::jsonpath::parse::parse(path).unwrap();
         let args = [
-            Jsonb::from_text(value).unwrap().into_datum(),
+            Datum::Jsonb(crate::JsonbValue::from_text(value).unwrap()),
             Datum::JsonPath(path.into()),
-            Jsonb::from_text("{\"x\": {\"y\": 5}}").unwrap().into_datum(),
+            Datum::Jsonb(crate::JsonbValue::from_text("{\"x\": {\"y\": 5}}").unwrap()),
             Datum::Bool(false),
         ];
         match query_array::<false>(&ctx, &args) {
-            Ok(Datum::Jsonb(items)) => items.to_text(),
+            Ok(Datum::Jsonb(items)) => items.root().view().to_text(),
             Ok(other) => other.variant_name().to_owned(),
             Err(error) => error.message().to_owned(),
         }

@@ -2,12 +2,13 @@
 //!
 //! `.keyvalue()` reports an identifier for each object. It combines the ID of the containing top-level value (the root,
 //! the variables, or an object that the path created) with the object's offset in PostgreSQL's stored form of that
-//! value. So each item carries its offset, which [`stored_end_offset`] computes by the rules of `jsonb_util.c`.
+//! value. So if a path calls that method, each item carries its offset, which [`stored_end_offset`] computes.
 
-use crate::Jsonb;
+use crate::jsonb::JsonbBuilder;
 use crate::jsonpath::datetime::DateTime;
-use crate::numeric::Numeric;
+use crate::{Jsonb, JsonbRef, JsonbValue};
 use redoubt_error::PgResult;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -19,37 +20,61 @@ const BASE_OBJECT_ID_STRIDE: i64 = 10_000_000_000;
 /// "base object").
 #[derive(Clone, Debug)]
 pub(crate) struct Item<'a> {
-    value: Cow<'a, Jsonb>,
+    value: ItemValue<'a>,
     /// The ID of the top-level value that contains this item. That value is the root document, the variables object, or
     /// an object that the `jsonpath` expression created.
     base_object_id: i64,
-    /// The item's byte offset in the stored form of the top-level value that contains it.
-    offset: usize,
+    /// The item's byte offset in the stored form of the top-level value that contains it, if offsets are computed.
+    offset: Option<usize>,
     /// The date or time that the item represents, if any. In that case `value` holds the same date or time as a JSON
     /// string.
     datetime: Option<Arc<DateTime>>,
 }
 
+#[derive(Clone, Debug)]
+enum ItemValue<'a> {
+    /// A part of the document or of the path, or a computed number or boolean.
+    Borrowed(Jsonb<'a>),
+    /// A string or container that the evaluation created.
+    Owned(JsonbValue),
+}
+
+/// The items that a path or an operand yields. Most yield one.
+pub(crate) type Items<'a> = SmallVec<[Item<'a>; 1]>;
+
 impl<'a> Item<'a> {
     /// Returns the item for a whole top-level value, whose ID is `base_object_id`.
-    pub(crate) fn root(value: &'a Jsonb, base_object_id: i64) -> Self {
-        Item { value: Cow::Borrowed(value), base_object_id, offset: 0, datetime: None }
+    #[inline]
+    pub(crate) fn root(value: Jsonb<'a>, base_object_id: i64) -> Self {
+        Item { value: ItemValue::Borrowed(value), base_object_id, offset: None, datetime: None }
     }
 
     /// Returns an item for a value that the `jsonpath` expression computed, rather than found in the document.
-    pub(crate) fn from_computed_value(value: Jsonb) -> Self {
-        Self::from_new_base_object(value, 0)
+    #[inline]
+    pub(crate) fn from_computed_value(value: Jsonb<'a>) -> Self {
+        Self::root(value, 0)
     }
 
-    /// Returns an item for an object that the path created. It is a new top-level value, whose ID is `base_object_id`.
-    pub(crate) fn from_new_base_object(value: Jsonb, base_object_id: i64) -> Self {
-        Item { value: Cow::Owned(value), base_object_id, offset: 0, datetime: None }
+    /// Returns an item for a value that the path created. It is a new top-level value, whose ID is `base_object_id`.
+    pub(crate) fn from_new_base_object(value: JsonbValue, base_object_id: i64) -> Self {
+        Item { value: ItemValue::Owned(value), base_object_id, offset: None, datetime: None }
+    }
+
+    /// Returns an item for a string that the path created.
+    pub(crate) fn from_string(text: &str) -> PgResult<Self> {
+        Ok(Self::from_new_base_object(JsonbRef::string(text).to_value()?, 0))
     }
 
     /// Returns an item for a date or time.
     pub(crate) fn from_datetime(datetime: DateTime) -> PgResult<Self> {
-        let text = Jsonb::string(datetime.to_text()?)?;
-        Ok(Item { datetime: Some(Arc::new(datetime)), ..Self::from_computed_value(text) })
+        let text = Self::from_string(&datetime.to_text()?)?;
+        Ok(Item { datetime: Some(Arc::new(datetime)), ..text })
+    }
+
+    /// Chooses whether the offsets of the items inside this top-level value are computed.
+    #[inline]
+    pub(crate) fn with_offsets(self, are_computed: bool) -> Self {
+        Item { offset: are_computed.then_some(0), ..self }
     }
 
     /// Returns the date or time, if the item is one rather than a plain string.
@@ -59,101 +84,105 @@ impl<'a> Item<'a> {
 
     /// The name that `.type()` returns.
     pub(crate) fn type_name(&self) -> &'static str {
-        self.datetime().map_or_else(|| self.value.type_name(), DateTime::type_name)
+        self.datetime().map_or_else(|| self.value().type_name(), DateTime::type_name)
     }
 
-    pub(crate) fn value(&self) -> &Jsonb {
-        &self.value
-    }
-
-    pub(crate) fn into_value(self) -> Jsonb {
-        self.value.into_owned()
-    }
-
-    pub(crate) fn is_array(&self) -> bool {
-        matches!(*self.value, Jsonb::Array(_))
-    }
-
-    pub(crate) fn is_object(&self) -> bool {
-        matches!(*self.value, Jsonb::Object(_))
-    }
-
-    pub(crate) fn is_container(&self) -> bool {
-        !self.value.is_scalar()
-    }
-
-    pub(crate) fn array_len(&self) -> Option<usize> {
-        match &*self.value {
-            Jsonb::Array(items) => Some(items.len()),
-            _ => None,
+    #[inline]
+    pub(crate) fn value(&self) -> Cow<'_, Jsonb<'_>> {
+        match &self.value {
+            ItemValue::Borrowed(value) => Cow::Borrowed(value),
+            ItemValue::Owned(value) => Cow::Owned(value.root().view()),
         }
     }
 
+    #[inline]
+    fn container(&self) -> Option<JsonbRef<'_>> {
+        match &self.value {
+            ItemValue::Borrowed(value) => value.container(),
+            ItemValue::Owned(value) => Some(value.root()).filter(|root| !root.is_scalar()),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_array(&self) -> bool {
+        self.container().is_some_and(JsonbRef::is_array)
+    }
+
+    pub(crate) fn is_object(&self) -> bool {
+        self.container().is_some_and(JsonbRef::is_object)
+    }
+
+    pub(crate) fn is_container(&self) -> bool {
+        self.container().is_some()
+    }
+
+    pub(crate) fn array_len(&self) -> Option<usize> {
+        self.container().filter(|container| container.is_array()).map(JsonbRef::child_count)
+    }
+
     pub(crate) fn object_id(&self) -> i64 {
-        self.base_object_id * BASE_OBJECT_ID_STRIDE + self.offset as i64
+        self.base_object_id * BASE_OBJECT_ID_STRIDE + self.offset.unwrap_or(0) as i64
     }
 
     /// Returns the children of a container: its elements, or its members' values.
-    pub(crate) fn children(&self) -> Vec<Item<'a>> {
-        let mut end = first_value_offset(&self.value, self.offset);
-        let placed = |at| {
-            let part = self.child_with_offset(at, || align_to_4(end))?;
-            end = stored_end_offset(&part.value, end);
-            Some(part)
+    pub(crate) fn children(&self) -> impl Iterator<Item = PgResult<Item<'a>>> {
+        let container = self.container().unwrap_or(JsonbRef::NULL);
+        let mut end = self.offset.map(|start| first_value_offset(container, start));
+        let mut borrowed = match &self.value {
+            ItemValue::Borrowed(value) => value.container().map(JsonbRef::children),
+            ItemValue::Owned(_) => None,
         };
-        (0..child_count(&self.value)).filter_map(placed).collect()
+        container.children().map(move |child| {
+            let offset = end.map(align_to_4);
+            end = end.map(|start| stored_end_offset(child, start));
+            let value = match borrowed.as_mut().and_then(Iterator::next) {
+                Some(child) => ItemValue::Borrowed(child.view()),
+                None => ItemValue::Owned(child.to_value()?),
+            };
+            Ok(Item { value, base_object_id: self.base_object_id, offset, datetime: None })
+        })
     }
 
-    pub(crate) fn element(&self, at: usize) -> Option<Item<'a>> {
-        if self.is_array() { self.child(at) } else { None }
+    #[inline]
+    pub(crate) fn member(&self, key: &str) -> PgResult<Option<Item<'a>>> {
+        self.container()
+            .and_then(|object| object.find_key(key.as_bytes()).ok())
+            .map_or(Ok(None), |at| self.child(at))
     }
 
-    pub(crate) fn member(&self, key: &str) -> Option<Item<'a>> {
-        let Jsonb::Object(members) = &*self.value else { return None };
-        let at = members.binary_search_by(|(name, _)| crate::jsonb::key_order(name, key)).ok()?;
-        self.child(at)
-    }
-
-    fn child(&self, at: usize) -> Option<Item<'a>> {
-        self.child_with_offset(at, || child_offset(&self.value, self.offset, at))
-    }
-
-    fn child_with_offset(&self, at: usize, offset: impl FnOnce() -> usize) -> Option<Item<'a>> {
+    /// Returns the child at an index of [`Item::children`].
+    #[inline]
+    pub(crate) fn child(&self, at: usize) -> PgResult<Option<Item<'a>>> {
         let value = match &self.value {
-            Cow::Borrowed(value) => Cow::Borrowed(child_value(value, at)?),
-            Cow::Owned(value) => Cow::Owned(child_value(value, at)?.clone()),
+            ItemValue::Borrowed(value) => value
+                .container()
+                .and_then(|parent| parent.child(at))
+                .map(|child| ItemValue::Borrowed(child.view())),
+            ItemValue::Owned(value) => {
+                value.root().child(at).map(JsonbRef::to_value).transpose()?.map(ItemValue::Owned)
+            }
         };
-        // Only the offsets of containers are ever visible.
-        let offset = if value.is_scalar() { 0 } else { offset() };
-        Some(Item { value, base_object_id: self.base_object_id, offset, datetime: None })
+        let offset = self.offset.and_then(|start| child_offset(self.container()?, start, at));
+        Ok(value.map(|value| Item { value, base_object_id: self.base_object_id, offset, datetime: None }))
     }
 }
 
-fn child_count(value: &Jsonb) -> usize {
-    match value {
-        Jsonb::Array(items) => items.len(),
-        Jsonb::Object(members) => members.len(),
-        _ => 0,
+/// Returns an array of the items' values, checking for interrupts. One item can be nested in another, so copying them
+/// all can produce far more data than the document holds.
+pub(crate) fn items_to_array(items: &[Item<'_>]) -> PgResult<JsonbValue> {
+    let mut out = JsonbBuilder::new();
+    for item in items {
+        crate::interrupts::check_interrupts_if_memory_use_is_high()?;
+        item.value().with_stored(|value| out.push(value))?;
     }
-}
-
-fn child_value(value: &Jsonb, at: usize) -> Option<&Jsonb> {
-    match value {
-        Jsonb::Array(items) => items.get(at),
-        Jsonb::Object(members) => members.get(at).map(|(_, value)| value),
-        _ => None,
-    }
+    out.to_array()
 }
 
 /// Returns the offset of the first value in a stored `jsonb` array or object that begins at `start`. The values follow
 /// the header, the entry table and any keys.
-fn first_value_offset(value: &Jsonb, start: usize) -> usize {
-    match value {
-        Jsonb::Object(members) => {
-            start + 4 + 8 * members.len() + members.iter().map(|(key, _)| key.len()).sum::<usize>()
-        }
-        other => start + 4 + 4 * child_count(other),
-    }
+fn first_value_offset(value: JsonbRef<'_>, start: usize) -> usize {
+    let keys = value.members().map(|(key, _)| 4 + key.string_bytes().map_or(0, <[u8]>::len));
+    start + 4 + 4 * value.child_count() + keys.sum::<usize>()
 }
 
 fn align_to_4(at: usize) -> usize {
@@ -161,29 +190,26 @@ fn align_to_4(at: usize) -> usize {
 }
 
 /// Returns the offset of the child at index `part` within the stored form of a `jsonb` array or object that begins at
-/// `start`.
-fn child_offset(container: &Jsonb, start: usize, part: usize) -> usize {
-    let before = (0..part).filter_map(|at| child_value(container, at));
-    align_to_4(before.fold(first_value_offset(container, start), |at, value| stored_end_offset(value, at)))
+/// `start`. Returns `None` for a scalar, whose offset is never visible.
+fn child_offset(container: JsonbRef<'_>, start: usize, part: usize) -> Option<usize> {
+    container.child(part).filter(|child| !child.is_scalar())?;
+    let before = container.children().take(part);
+    Some(align_to_4(
+        before.fold(first_value_offset(container, start), |at, value| stored_end_offset(value, at)),
+    ))
 }
 
 /// Returns the end offset of a value stored at `at`, including any alignment padding before it.
-fn stored_end_offset(value: &Jsonb, at: usize) -> usize {
-    match value {
-        Jsonb::Null | Jsonb::Bool(_) => at,
-        Jsonb::String(text) => at + text.len(),
-        Jsonb::Number(number) => align_to_4(at) + stored_numeric_bytes(number),
-        container => {
-            let start = align_to_4(at);
-            let parts = (0..child_count(container)).filter_map(|at| child_value(container, at));
-            parts.fold(first_value_offset(container, start), |at, value| stored_end_offset(value, at))
-        }
+fn stored_end_offset(value: JsonbRef<'_>, at: usize) -> usize {
+    if let Some((weight, _, scale, digits)) = value.numeric_fields() {
+        // A number has a length word, a header of two or four bytes, and its digits.
+        let is_short = scale <= 63 && (-64..=63).contains(&weight);
+        align_to_4(at) + 4 + if is_short { 2 } else { 4 } + digits.len()
+    } else if value.is_scalar() {
+        at + value.string_bytes().map_or(0, <[u8]>::len)
+    } else {
+        value
+            .children()
+            .fold(first_value_offset(value, align_to_4(at)), |at, value| stored_end_offset(value, at))
     }
-}
-
-/// Returns the size that a `numeric` has when PostgreSQL stores it: the length word, a header of two or four bytes, and
-/// the digits.
-fn stored_numeric_bytes(number: &Numeric) -> usize {
-    let is_short = number.dscale <= 63 && (-64..=63).contains(&number.weight);
-    4 + if is_short { 2 } else { 4 } + 2 * number.digits.len()
 }

@@ -27,6 +27,7 @@ pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
         text_depth: 0,
         levels: 0,
         operator_count: 0,
+        has_keyvalue: false,
     };
     parser.advance()?;
     let is_lax = match parser.peek_keyword() {
@@ -49,7 +50,7 @@ pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
         return Err(parser.unexpected_token_error());
     }
     check_current_and_last_usage(&expr, 0, false)?;
-    Ok(JsonPath { is_lax, expr })
+    Ok(JsonPath { is_lax, has_keyvalue: parser.has_keyvalue, expr })
 }
 
 /// A parsed expression, and whether it is a predicate. PostgreSQL's grammar distinguishes predicates from values.
@@ -73,6 +74,7 @@ struct Parser<'a> {
     /// The most levels that any finished part of the current nested expression has.
     levels: usize,
     operator_count: usize,
+    has_keyvalue: bool,
 }
 
 /// The keywords. The flag is `true` for those that are recognized only in lower case.

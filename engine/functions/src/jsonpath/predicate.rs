@@ -2,7 +2,7 @@
 
 use crate::Jsonb;
 use crate::jsonpath::exec::{Evaluation, PathError, PathResult};
-use crate::jsonpath::item::Item;
+use crate::jsonpath::item::{Item, Items};
 use crate::jsonpath::{BinaryOp, Step, StepChain, UnaryOp};
 use redoubt_error::PgError;
 
@@ -11,12 +11,12 @@ type TruthValue = Option<bool>;
 
 impl<'a> Evaluation<'a, '_> {
     /// Evaluates a predicate for an item.
-    pub(crate) fn evaluate_predicate(&mut self, step: &Step, item: &Item<'a>) -> PathResult<TruthValue> {
+    pub(crate) fn evaluate_predicate(&mut self, step: &'a Step, item: &Item<'a>) -> PathResult<TruthValue> {
         super::with_stack_reserve(|| self.evaluate_predicate_step(step, item))
     }
 
-    fn evaluate_predicate_step(&mut self, step: &Step, item: &Item<'a>) -> PathResult<TruthValue> {
-        let truth_of = |this: &mut Self, chain: &StepChain| this.evaluate_predicate(&chain.0[0], item);
+    fn evaluate_predicate_step(&mut self, step: &'a Step, item: &Item<'a>) -> PathResult<TruthValue> {
+        let truth_of = |this: &mut Self, chain: &'a StepChain| this.evaluate_predicate(&chain.0[0], item);
         Ok(match step {
             Step::Binary(BinaryOp::And, left, right) => match truth_of(self, left)? {
                 Some(false) => Some(false),
@@ -37,29 +37,30 @@ impl<'a> Evaluation<'a, '_> {
             Step::Unary(UnaryOp::Exists, operand) => self.exists(operand, item)?,
             Step::Binary(operator, left, right) => {
                 let unwrap_right = *operator != BinaryOp::StartsWith;
-                let Some(left) = suppress_error(self.eval_operand(left, item, true))? else {
+                let (mut lefts, mut rights) = (Items::new(), Items::new());
+                if suppress_error(self.eval_operand(left, item, true, &mut lefts))?.is_none()
+                    || suppress_error(self.eval_operand(right, item, unwrap_right, &mut rights))?.is_none()
+                {
                     return Ok(None);
-                };
-                let Some(right) = suppress_error(self.eval_operand(right, item, unwrap_right))? else {
-                    return Ok(None);
-                };
-                let pairs = left.iter().flat_map(|left| right.iter().map(move |right| (left, right)));
+                }
+                let pairs = lefts.iter().flat_map(|left| rights.iter().map(move |right| (left, right)));
                 self.any_true(pairs.map(|(left, right)| {
                     Ok(match operator {
                         BinaryOp::StartsWith if left.datetime().is_some() || right.datetime().is_some() => {
                             None
                         }
-                        BinaryOp::StartsWith => starts_with(left.value(), right.value()),
+                        BinaryOp::StartsWith => starts_with(&left.value(), &right.value()),
                         _ => self.compare(*operator, left, right)?,
                     })
                 }))?
             }
             Step::LikeRegex { expr, pattern, flags } => {
-                let Some(values) = suppress_error(self.eval_operand(expr, item, true))? else {
+                let mut values = Items::new();
+                if suppress_error(self.eval_operand(expr, item, true, &mut values))?.is_none() {
                     return Ok(None);
-                };
+                }
                 let regex = crate::jsonpath::regex::compile(pattern, *flags, Some(self.ctx.env))?;
-                self.any_true(values.iter().map(|value| match value.value() {
+                self.any_true(values.iter().map(|value| match *value.value() {
                     Jsonb::String(text) if value.datetime().is_none() => {
                         regex.is_match(text).map(Some).map_err(PathError::Hard)
                     }
@@ -72,10 +73,10 @@ impl<'a> Evaluation<'a, '_> {
 
     fn compare(&self, operator: BinaryOp, left: &Item<'a>, right: &Item<'a>) -> PathResult<TruthValue> {
         let order = match (left.datetime(), right.datetime()) {
-            (None, None) => return Ok(compare(operator, left.value(), right.value())),
+            (None, None) => return Ok(compare(operator, &left.value(), &right.value())),
             (Some(left), Some(right)) => left.compare(right, self.ctx, self.may_use_session_zone)?,
             // Only null is comparable with a value of another type.
-            _ if matches!(left.value(), Jsonb::Null) || matches!(right.value(), Jsonb::Null) => {
+            _ if matches!(*left.value(), Jsonb::Null) || matches!(*right.value(), Jsonb::Null) => {
                 return Ok(Some(operator == BinaryOp::NotEqual));
             }
             _ => None,
@@ -105,11 +106,11 @@ impl<'a> Evaluation<'a, '_> {
         })
     }
 
-    fn exists(&mut self, operand: &StepChain, item: &Item<'a>) -> PathResult<TruthValue> {
+    fn exists(&mut self, operand: &'a StepChain, item: &Item<'a>) -> PathResult<TruthValue> {
         if self.lax {
             return suppress_error(self.execute(&operand.0, item, None));
         }
-        let mut all = Vec::new();
+        let mut all = Items::new();
         let result = self.execute(&operand.0, item, Some(&mut all));
         Ok(suppress_error(result)?.map(|_| !all.is_empty()))
     }
@@ -124,15 +125,15 @@ fn suppress_error<T>(result: PathResult<T>) -> PathResult<Option<T>> {
     }
 }
 
-fn starts_with(whole: &Jsonb, initial: &Jsonb) -> TruthValue {
+fn starts_with(whole: &Jsonb<'_>, initial: &Jsonb<'_>) -> TruthValue {
     match (whole, initial) {
-        (Jsonb::String(whole), Jsonb::String(initial)) => Some(whole.starts_with(&**initial)),
+        (Jsonb::String(whole), Jsonb::String(initial)) => Some(whole.starts_with(initial)),
         _ => None,
     }
 }
 
 /// Compares two JSON scalars. Scalars of different kinds are comparable only if one of them is JSON `null`.
-fn compare(operator: BinaryOp, left: &Jsonb, right: &Jsonb) -> TruthValue {
+fn compare(operator: BinaryOp, left: &Jsonb<'_>, right: &Jsonb<'_>) -> TruthValue {
     let order = match (left, right) {
         (Jsonb::Null, Jsonb::Null) => std::cmp::Ordering::Equal,
         (Jsonb::Null, _) | (_, Jsonb::Null) => return Some(operator == BinaryOp::NotEqual),

@@ -287,17 +287,20 @@ fn sub_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
 fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
     /// With a divisor of at least this many digits, a division may take long enough to need interrupt checks.
     const INTERRUPT_CHECK_MIN_DIGITS: usize = 64;
+    /// With a divisor of at most this many digits, a remainder and the next digit fit in 64 bits.
+    const MAX_SHORT_DIVISOR_DIGITS: usize = 3;
     let len = b.len();
-    if len == 1 {
-        let divisor = b[0] as u32;
-        let mut rest = 0u32;
-        return Ok((0..count)
-            .map(|at| {
-                let value = rest * BASE as u32 + a.get(at).copied().unwrap_or(0) as u32;
-                rest = value % divisor;
-                (value / divisor) as i16
-            })
-            .collect());
+    if len <= MAX_SHORT_DIVISOR_DIGITS {
+        let append = |high: u64, digit: i16| high * BASE as u64 + digit as u64;
+        let divisor = b.iter().copied().fold(0, append);
+        let mut dividend = a.iter().copied().chain(std::iter::repeat(0));
+        let mut rest = dividend.by_ref().take(len - 1).fold(0, append);
+        let mut quotient: Digits = smallvec![0; count];
+        for (digit, next) in quotient.iter_mut().zip(dividend) {
+            let value = append(rest, next);
+            (*digit, rest) = ((value / divisor) as i16, value % divisor);
+        }
+        return Ok(quotient);
     }
     // Scaling both makes the divisor's first digit large enough for good estimates.
     let scale = BASE / (i32::from(b[0]) + 1);

@@ -394,7 +394,7 @@ impl Numeric {
         if sign == SIGN_NEGATIVE {
             out.push(b'-');
         }
-        let digits = digits.as_chunks().0.iter().map(|digit| u16::from_be_bytes(*digit));
+        let digits = digits.as_chunks().0.iter().map(|digit| u16::from_be_bytes(*digit).min(BASE as u16 - 1));
         write_magnitude(digits, weight.into(), dscale.into(), out);
     }
 

@@ -225,15 +225,15 @@ fn to_int<T: TryFrom<i64>>(a: &Numeric, type_name: &str) -> PgResult<T> {
     a.to_i64().and_then(|value| T::try_from(value).ok()).ok_or_else(|| out_of_range_error(type_name))
 }
 
-fn to_int2(a: &Numeric) -> PgResult<i16> {
+pub(crate) fn to_int2(a: &Numeric) -> PgResult<i16> {
     to_int(a, "smallint")
 }
 
-fn to_int4(a: &Numeric) -> PgResult<i32> {
+pub(crate) fn to_int4(a: &Numeric) -> PgResult<i32> {
     to_int(a, "integer")
 }
 
-fn to_int8(a: &Numeric) -> PgResult<i64> {
+pub(crate) fn to_int8(a: &Numeric) -> PgResult<i64> {
     to_int(a, "bigint")
 }
 
@@ -249,7 +249,7 @@ pub(crate) fn to_float8(a: &Numeric) -> PgResult<f64> {
     if a.is_finite() { parse_float8(&a.to_string(), "double precision") } else { Ok(a.to_f64_lossy()) }
 }
 
-fn to_float4(a: &Numeric) -> PgResult<f32> {
+pub(crate) fn to_float4(a: &Numeric) -> PgResult<f32> {
     if a.is_finite() { parse_float4(&a.to_string()) } else { Ok(a.to_f64_lossy() as f32) }
 }
 

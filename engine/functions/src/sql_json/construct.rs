@@ -32,7 +32,7 @@ fn apply_format_clause(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
         types::BYTEA if ctx.result_type != types::JSONB || !arg::<&str>(args, 1)?.is_empty() => {
             io::input(ctx.result_type, -1, validate_client_text(arg(args, 0)?)?, ctx.env)
         }
-        other => make_jsonb(&args[0], other, ctx.env).map(Jsonb::into_datum),
+        other => make_jsonb(&args[0], other, ctx.env).map(Datum::Jsonb),
     }
 }
 
@@ -55,7 +55,7 @@ fn json_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         let ((key, key_type), (value, value_type)) = (&pair[0], &pair[1]);
         // For `jsonb`, ABSENT ON NULL also omits JSON nulls.
         let is_left_out = absent
-            && (value.is_null() || is_jsonb && make_jsonb(value, *value_type, ctx.env)? == Jsonb::Null);
+            && (value.is_null() || is_jsonb && make_jsonb(value, *value_type, ctx.env)?.root().is_null());
         if key.is_null() && (is_jsonb || unique || !is_left_out) {
             return Err(null_key_error(at, is_jsonb));
         }
@@ -93,7 +93,7 @@ fn json_parse(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 fn is_json_predicate(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (wanted, unique): (&str, bool) = (arg(args, 1)?, arg(args, 2)?);
     let found = if ctx.arg_type(0)? == types::JSONB {
-        let value: &Jsonb = arg(args, 0)?;
+        let value: Jsonb<'_> = arg(args, 0)?;
         if value.is_scalar() { "scalar" } else { value.type_name() }
     } else {
         match parse(arg(args, 0)?, if unique { EscapeMode::Decode } else { EscapeMode::ValidateOnly }) {
@@ -110,7 +110,7 @@ fn is_json_predicate(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 #[recursive::recursive]
-fn has_unique_keys(node: &Node) -> bool {
+fn has_unique_keys(node: &Node<'_>) -> bool {
     match &node.kind {
         NodeKind::Array(items) => items.iter().all(has_unique_keys),
         NodeKind::Object(members) => {

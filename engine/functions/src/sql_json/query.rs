@@ -6,13 +6,13 @@ use crate::json::build::make_jsonb;
 use crate::json::populate::convert_document;
 use crate::jsonpath::datetime::DateTime;
 use crate::jsonpath::exec::{PathError, PathResult, ResultSink, Variables, evaluate};
-use crate::jsonpath::item::Item;
-use crate::{CallContext, Datum, JsonPath, Jsonb, Oid, ScalarFn, io, types};
+use crate::jsonpath::item::{Item, Items, items_to_array};
+use crate::{CallContext, Datum, JsonPath, Jsonb, JsonbValue, Oid, ScalarFn, io, types};
 use redoubt_error::{PgError, PgResult, code};
 
 pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY_FN_NAME, |ctx, args| {
     let call = JsonQueryCall::from_args(ctx, args)?;
-    call.prepare_clause(0)?.value(call.document)
+    call.prepare_clause(0)?.value(call.document.as_ref())
 })];
 
 /// Determines which fallback clause applies to a call of JSON_EXISTS, JSON_QUERY or JSON_VALUE with these arguments.
@@ -22,7 +22,7 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY_FN_NAME, |ctx,
 /// Returns errors that ON ERROR cannot handle.
 pub fn applicable_on_clause(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let call = JsonQueryCall::from_args(ctx, args)?;
-    match call.prepare_clause(0)?.evaluate_and_convert(call.document) {
+    match call.prepare_clause(0)?.evaluate_and_convert(call.document.as_ref()) {
         Ok(Some(_)) => Ok(Datum::Null),
         Ok(None) => Ok(Datum::Bool(true)),
         Err(PathError::Suppressible(_)) => Ok(Datum::Bool(false)),
@@ -33,7 +33,7 @@ pub fn applicable_on_clause(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<D
 /// The decoded arguments of one call of JSON_EXISTS, JSON_QUERY, JSON_VALUE or JSON_TABLE.
 pub(super) struct JsonQueryCall<'a> {
     ctx: &'a CallContext<'a>,
-    pub(super) document: Option<&'a Jsonb>,
+    pub(super) document: Option<Jsonb<'a>>,
     pub(super) clauses: Vec<PathClause<&'a Datum>>,
     clause_arg_types: Vec<PathClause<&'a Oid>>,
     variables: Vec<(&'a str, Item<'a>)>,
@@ -104,7 +104,7 @@ pub(super) struct PreparedClause<'a> {
 
 impl PreparedClause<'_> {
     /// Returns the clause's result for a document, applying ON EMPTY and ON ERROR.
-    pub(super) fn value(&self, document: Option<&Jsonb>) -> PgResult<Datum> {
+    pub(super) fn value(&self, document: Option<&Jsonb<'_>>) -> PgResult<Datum> {
         match self.evaluate_and_convert(document) {
             Ok(Some(value)) => Ok(value),
             Ok(None) if self.clause.on_empty[0].as_str()? == "ERROR" => {
@@ -122,20 +122,24 @@ impl PreparedClause<'_> {
         }
     }
 
-    pub(super) fn evaluate<'d>(&'d self, document: &'d Jsonb, found: ResultSink<'_, 'd>) -> PathResult<bool> {
+    pub(super) fn evaluate<'d>(
+        &'d self,
+        document: &Jsonb<'d>,
+        found: ResultSink<'_, 'd>,
+    ) -> PathResult<bool> {
         let Some(path) = self.path else { return Ok(false) };
         evaluate(self.call.ctx, path, document, Variables::PassingClause(&self.call.variables), true, found)
     }
 
     /// Evaluates the path and converts its result. Returns `None` if the path yields no item.
-    fn evaluate_and_convert(&self, document: Option<&Jsonb>) -> PathResult<Option<Datum>> {
+    fn evaluate_and_convert(&self, document: Option<&Jsonb<'_>>) -> PathResult<Option<Datum>> {
         let value = match document.filter(|_| self.path.is_some()) {
             None => Ok(Datum::Null),
             Some(document) if self.kind == kind::JSON_EXISTS => {
                 self.convert_bool(self.evaluate(document, None)?)
             }
             Some(document) => {
-                let mut items = Vec::new();
+                let mut items = Items::new();
                 self.evaluate(document, Some(&mut items))?;
                 match (&items[..], from_nullable_datum::<bool>(self.clause.is_wrapper_unconditional)?) {
                     ([], _) => return Ok(None),
@@ -143,11 +147,9 @@ impl PreparedClause<'_> {
                         self.convert_scalar(item)
                     }
                     ([item], None | Some(false)) if self.kind == kind::JSON_QUERY => {
-                        self.convert_json(item.value())
+                        self.convert_json(&item.value())
                     }
-                    (_, Some(_)) => {
-                        self.convert_json(&Jsonb::array(items.into_iter().map(Item::into_value).collect())?)
-                    }
+                    (_, Some(_)) => self.convert_json(&items_to_array(&items)?.root().view()),
                     (_, None) => {
                         return Err(PathError::Suppressible(self.not_single_item_error(items.len())));
                     }
@@ -181,13 +183,13 @@ impl PreparedClause<'_> {
         let words = words.as_str()?;
         let value = match words {
             "TRUE" | "FALSE" => self.convert_bool(words == "TRUE"),
-            "EMPTY ARRAY" => self.convert_json(&Jsonb::Array(Vec::new())),
-            "EMPTY OBJECT" => self.convert_json(&Jsonb::Object(Vec::new())),
+            "EMPTY ARRAY" => self.convert_json(&JsonbValue::array(&[])?.root().view()),
+            "EMPTY OBJECT" => self.convert_json(&JsonbValue::object(Vec::new())?.root().view()),
             _ if default_type == types::JSONB
                 && *self.arg_types.null_of_result_type != types::JSONB
                 && !default.is_null() =>
             {
-                self.convert_json(FromDatum::from_datum(default)?)
+                self.convert_json(&Jsonb::from_datum(default)?)
             }
             _ => Ok(default.clone()),
         };
@@ -223,7 +225,7 @@ impl PreparedClause<'_> {
     }
 
     fn convert_scalar(&self, item: &Item<'_>) -> PgResult<Datum> {
-        match (item.value(), item.datetime()) {
+        match (&*item.value(), item.datetime()) {
             (Jsonb::Null, _) => Ok(Datum::Null),
             (value, _) if *self.arg_types.null_of_result_type != self.base_type => self.convert_json(value),
             (value, _) if matches!(self.base_type, types::JSON | types::JSONB) => {
@@ -235,7 +237,7 @@ impl PreparedClause<'_> {
         }
     }
 
-    fn convert_json(&self, value: &Jsonb) -> PgResult<Datum> {
+    fn convert_json(&self, value: &Jsonb<'_>) -> PgResult<Datum> {
         match value {
             _ if !self.clause.omits_quotes.as_bool()? => {
                 convert_document(value, self.base_type, self.typmod, self.call.ctx.env)

@@ -3,6 +3,7 @@
 use super::kind;
 use super::query::{JsonQueryCall, PreparedClause};
 use crate::jsonpath::exec::PathError;
+use crate::jsonpath::item::Items;
 use crate::memory::push_value_checked;
 use crate::set_returning::{Rows, SrfTable};
 use crate::{CallContext, Datum, Env, Jsonb, RecordValue, TupleDesc, types};
@@ -53,7 +54,7 @@ fn json_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     }
     let mut scan =
         JsonTableScan { env: ctx.env, paths: &paths, desc, row: vec![Datum::Null; width], rows: Vec::new() };
-    if let Some(document) = call.document {
+    if let Some(document) = &call.document {
         scan.add_rows_for_path(0, document)?;
     }
     Ok(Box::new(scan.rows.into_iter().map(Ok)))
@@ -61,8 +62,8 @@ fn json_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 
 impl JsonTableScan<'_> {
     #[recursive::recursive]
-    fn add_rows_for_path(&mut self, at: usize, document: &Jsonb) -> PgResult<()> {
-        let (paths, mut items) = (self.paths, Vec::new());
+    fn add_rows_for_path(&mut self, at: usize, document: &Jsonb<'_>) -> PgResult<()> {
+        let (paths, mut items) = (self.paths, Items::new());
         let path = &paths[at];
         match path.path_clause.evaluate(document, Some(&mut items)) {
             Ok(_) => {}
@@ -76,12 +77,12 @@ impl JsonTableScan<'_> {
             for (field, column) in self.row[path.first_column_index..].iter_mut().zip(&path.columns) {
                 *field = match column.kind {
                     kind::FOR_ORDINALITY => Datum::Int4(ordinal),
-                    _ => column.value(Some(item.value()))?,
+                    _ => column.value(Some(&item.value()))?,
                 };
             }
             let before = self.rows.len();
             for nested in &path.nested_path_indexes {
-                self.add_rows_for_path(*nested, item.value())?;
+                self.add_rows_for_path(*nested, &item.value())?;
             }
             if self.rows.len() == before {
                 let fields = self.row.iter().cloned().collect();

@@ -6,7 +6,7 @@ use super::text::texts_to_tsvector;
 use crate::args::{IntoDatum, OidArg, arg, builtins};
 use crate::json::parse::{EscapeMode, Node, NodeKind, parse};
 use crate::json::text::write_string;
-use crate::{CallContext, Datum, Jsonb};
+use crate::{CallContext, Datum, Jsonb, JsonbRef, JsonbValue};
 use redoubt_error::PgResult;
 use std::borrow::Cow;
 
@@ -19,25 +19,25 @@ const INCLUDE_KEYS: u8 = 8;
 /// lists its members in their stored order.
 fn json_arg_text(args: &[Datum]) -> PgResult<Cow<'_, str>> {
     Ok(match arg(args, 1)? {
-        &Datum::Jsonb(_) => arg::<&Jsonb>(args, 1)?.to_text().into(),
+        &Datum::Jsonb(_) => arg::<Jsonb<'_>>(args, 1)?.to_text().into(),
         json => json.as_str()?.into(),
     })
 }
 
 /// Parses the `filter` argument of `json_to_tsvector` into bit flags for the kinds of JSON values to include.
-fn parse_filter(filter: &Jsonb) -> PgResult<u8> {
+fn parse_filter(filter: JsonbRef<'_>) -> PgResult<u8> {
     const FILTER_VALUES_HINT: &str =
         "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";
-    let flags = match filter {
+    let flags = match filter.view() {
         Jsonb::Object(_) => {
             return Err(invalid_parameter_error("wrong flag type, only arrays and scalars are allowed"));
         }
-        Jsonb::Array(flags) => flags.as_slice(),
-        flag => std::slice::from_ref(flag),
+        Jsonb::Array(flags) => flags.children().collect(),
+        _ => vec![filter],
     };
     let mut wanted = 0;
     for flag in flags {
-        let Jsonb::String(name) = flag else {
+        let Some(name) = flag.as_str() else {
             return Err(
                 invalid_parameter_error("flag array element is not a string").hint(FILTER_VALUES_HINT)
             );
@@ -57,7 +57,7 @@ fn parse_filter(filter: &Jsonb) -> PgResult<u8> {
     Ok(wanted)
 }
 
-fn collect_texts<'a>(node: &'a Node, text: &'a str, wanted: u8, out: &mut Vec<&'a str>) {
+fn collect_texts<'a>(node: &'a Node<'_>, text: &'a str, wanted: u8, out: &mut Vec<&'a str>) {
     match &node.kind {
         NodeKind::String(value) if wanted & INCLUDE_STRINGS != 0 => out.push(value),
         NodeKind::Number if wanted & INCLUDE_NUMBERS != 0 => out.push(&text[node.span.clone()]),
@@ -65,7 +65,7 @@ fn collect_texts<'a>(node: &'a Node, text: &'a str, wanted: u8, out: &mut Vec<&'
         NodeKind::Array(items) => items.iter().for_each(|item| collect_texts(item, text, wanted, out)),
         NodeKind::Object(members) => {
             for (key, value) in members {
-                out.extend((wanted & INCLUDE_KEYS != 0).then_some(key.as_str()));
+                out.extend((wanted & INCLUDE_KEYS != 0).then_some(&**key));
                 collect_texts(value, text, wanted, out);
             }
         }
@@ -82,7 +82,7 @@ fn to_tsvector(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 fn write_highlighted_json(
-    node: &Node,
+    node: &Node<'_>,
     text: &str,
     headliner: &HeadlineGenerator<'_>,
     out: &mut String,
@@ -120,7 +120,11 @@ fn json_headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         &HeadlineGenerator::from_args(ctx, args)?,
         &mut out,
     )?;
-    if matches!(args[1], Datum::Jsonb(_)) { Jsonb::from_text(&out).into_datum() } else { out.into_datum() }
+    if matches!(args[1], Datum::Jsonb(_)) {
+        JsonbValue::from_text(&out).into_datum()
+    } else {
+        out.into_datum()
+    }
 }
 
 builtins! {

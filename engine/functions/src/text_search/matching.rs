@@ -103,35 +103,29 @@ pub(crate) fn matches(document: &impl SearchableDocument, node: &Node) -> bool {
 pub(crate) fn matching_lexemes<'v>(
     vector: &'v TsVector,
     word: &QueryWord,
-) -> impl Iterator<Item = &'v Lexeme> {
-    let text = word.text.as_bytes();
-    let start = vector.lexemes.partition_point(|lexeme| lexeme.text.as_bytes() < text);
-    let len = vector.lexemes[start..]
-        .iter()
-        .take_while(|lexeme| {
-            let found = lexeme.text.as_bytes();
-            if word.is_prefix { found.starts_with(text) } else { found == text }
-        })
-        .count();
-    vector.lexemes[start..start + len].iter()
+) -> impl Iterator<Item = Lexeme<'v>> {
+    let (text, found) = (word.text.as_bytes(), vector.find(&word.text));
+    let most = if word.is_prefix { usize::MAX } else { usize::from(found.is_ok()) };
+    let (Ok(first) | Err(first)) = found;
+    vector.lexemes_from(first).take(most).take_while(move |lexeme| lexeme.bytes.starts_with(text))
 }
 
 /// Whether a lexeme has one of the query word's weights at any position. A lexeme without positions matches every
 /// weight.
-fn has_weight(lexeme: &Lexeme, word: &QueryWord) -> bool {
+fn has_weight(lexeme: Lexeme<'_>, word: &QueryWord) -> bool {
     word.weight_mask == 0
-        || lexeme.positions.is_empty()
-        || lexeme.positions.iter().any(|position| word.weight_mask & 1 << position.weight != 0)
+        || !lexeme.has_positions()
+        || lexeme.positions().any(|position| word.weight_mask & 1 << position.weight != 0)
 }
 
 fn find_word(vector: &TsVector, word: &QueryWord) -> PhraseMatch {
     let mut positions = Vec::new();
     for lexeme in matching_lexemes(vector, word) {
-        if lexeme.positions.is_empty() {
+        if !lexeme.has_positions() {
             return PhraseMatch::UnknownWithoutPositions;
         }
         let wanted = |weight: u8| word.weight_mask == 0 || word.weight_mask & 1 << weight != 0;
-        let places = lexeme.positions.iter().filter(|position| wanted(position.weight));
+        let places = lexeme.positions().filter(|position| wanted(position.weight));
         positions.extend(places.map(|position| i32::from(position.word_number)));
     }
     if positions.is_empty() {

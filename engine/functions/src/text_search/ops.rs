@@ -7,7 +7,7 @@ use crate::text_search::tsquery::{
     BinaryOperator, Node, TsQuery, checked_parent_height, invalid_distance_error,
 };
 use crate::text_search::tsvector::{
-    Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector, weight_from_letter,
+    Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, Positions, TsVector, weight_from_letter,
 };
 use crate::{ArrayValue, Attribute, CallContext, Datum, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -57,27 +57,24 @@ comparisons! {
 }
 
 fn strip_positions(vector: &TsVector) -> TsVector {
-    let bare = |lexeme: &Lexeme| Lexeme { text: lexeme.text.clone(), positions: Vec::new() };
-    TsVector { lexemes: vector.lexemes.iter().map(bare).collect() }
+    TsVector::from_sorted(vector.lexemes().map(|lexeme| (lexeme.bytes, [])))
 }
 
 fn length(vector: &TsVector) -> i32 {
-    vector.lexemes.len() as i32
+    vector.lexemes().len() as i32
 }
 
 /// Concatenates two vectors. The positions of the second are shifted past the last position of the first.
 fn concat(a: &TsVector, b: &TsVector) -> PgResult<TsVector> {
-    let all = a.lexemes.iter().flat_map(|lexeme| &lexeme.positions);
-    let last = all.map(|position| position.word_number).max().unwrap_or(0);
-    let mut lexemes = a.lexemes.clone();
-    lexemes.extend(b.lexemes.iter().map(|lexeme| {
-        let moved = |position: &Position| Position {
-            word_number: (u32::from(position.word_number) + u32::from(last)).min(MAX_POSITION.into()) as u16,
-            weight: position.weight,
-        };
-        Lexeme { text: lexeme.text.clone(), positions: lexeme.positions.iter().map(moved).collect() }
-    }));
-    TsVector::from_lexemes(lexemes)
+    let last =
+        a.lexemes().flat_map(Lexeme::positions).map(|position| position.word_number).max().unwrap_or(0);
+    let moved = |position: Position| Position {
+        word_number: (position.word_number + last).min(MAX_POSITION),
+        ..position
+    };
+    let first = a.lexemes().map(|lexeme| (lexeme.text(), lexeme.positions().collect()));
+    let second = b.lexemes().map(|lexeme| (lexeme.text(), lexeme.positions().map(moved).collect()));
+    TsVector::from_lexemes(first.chain(second).collect())
 }
 
 fn parse_weight(letter: CharArg) -> PgResult<u8> {
@@ -85,25 +82,37 @@ fn parse_weight(letter: CharArg) -> PgResult<u8> {
         .ok_or_else(|| PgError::internal(format!("unrecognized weight: {}", char::from(letter.0))))
 }
 
-fn with_weight(lexeme: &Lexeme, weight: u8) -> Lexeme {
-    let positions = lexeme.positions.iter().map(|position| Position { weight, ..*position }).collect();
-    Lexeme { text: lexeme.text.clone(), positions }
+/// Sets the weight of the lexemes whose index is chosen.
+fn with_weight(vector: &TsVector, weight: u8, is_chosen: impl Fn(usize) -> bool) -> TsVector {
+    TsVector::from_sorted(vector.lexemes().enumerate().map(|(at, lexeme)| {
+        let weight = is_chosen(at).then_some(weight);
+        (
+            lexeme.bytes,
+            lexeme.positions().map(move |old| Position { weight: weight.unwrap_or(old.weight), ..old }),
+        )
+    }))
+}
+
+/// Returns, for each lexeme of a vector, whether it is one of the texts.
+fn mark_lexemes(vector: &TsVector, texts: &ArrayValue) -> Vec<bool> {
+    let mut is_listed = vec![false; vector.lexemes().len()];
+    for text in &texts.elems {
+        if let Datum::Text(text) = text
+            && let Ok(at) = vector.find(text)
+        {
+            is_listed[at] = true;
+        }
+    }
+    is_listed
 }
 
 fn set_weight(vector: &TsVector, letter: CharArg) -> PgResult<TsVector> {
-    let weight = parse_weight(letter)?;
-    Ok(TsVector { lexemes: vector.lexemes.iter().map(|lexeme| with_weight(lexeme, weight)).collect() })
+    Ok(with_weight(vector, parse_weight(letter)?, |_| true))
 }
 
 fn set_weight_for_lexemes(vector: &TsVector, letter: CharArg, lexemes: &ArrayValue) -> PgResult<TsVector> {
-    let weight = parse_weight(letter)?;
-    let mut changed = vector.clone();
-    for text in lexemes.elems.iter().filter(|text| !text.is_null()) {
-        if let Some(at) = vector.find(text.as_str()?) {
-            changed.lexemes[at] = with_weight(&vector.lexemes[at], weight);
-        }
-    }
-    Ok(changed)
+    let is_listed = mark_lexemes(vector, lexemes);
+    Ok(with_weight(vector, parse_weight(letter)?, |at| is_listed[at]))
 }
 
 fn filter(vector: &TsVector, weights: &ArrayValue) -> PgResult<TsVector> {
@@ -120,35 +129,29 @@ fn filter(vector: &TsVector, weights: &ArrayValue) -> PgResult<TsVector> {
         })?;
         wanted |= 1 << weight;
     }
-    let kept = |lexeme: &Lexeme| {
-        let positions: Vec<_> =
-            lexeme.positions.iter().filter(|position| wanted & 1 << position.weight != 0).copied().collect();
-        (!positions.is_empty()).then(|| Lexeme { text: lexeme.text.clone(), positions })
-    };
-    Ok(TsVector { lexemes: vector.lexemes.iter().filter_map(kept).collect() })
+    let is_wanted = move |position: &Position| wanted & 1 << position.weight != 0;
+    let kept = vector.lexemes().map(|lexeme| (lexeme.bytes, lexeme.positions().filter(is_wanted)));
+    Ok(TsVector::from_sorted(kept.filter(|(_, positions)| positions.clone().next().is_some())))
+}
+
+/// Keeps the lexemes whose index is chosen.
+fn retain(vector: &TsVector, is_chosen: impl Fn(usize) -> bool) -> TsVector {
+    let kept = vector.lexemes().enumerate().filter(|(at, _)| is_chosen(*at));
+    TsVector::from_sorted(kept.map(|(_, lexeme)| (lexeme.bytes, lexeme.positions())))
 }
 
 fn delete(vector: &TsVector, text: &str) -> TsVector {
-    let stays = |lexeme: &&Lexeme| &*lexeme.text != text;
-    TsVector { lexemes: vector.lexemes.iter().filter(stays).cloned().collect() }
+    let found = vector.find(text);
+    retain(vector, |at| found != Ok(at))
 }
 
 fn delete_all(vector: &TsVector, texts: &ArrayValue) -> TsVector {
-    let mut stays = vec![true; vector.lexemes.len()];
-    for text in &texts.elems {
-        if let Datum::Text(text) = text
-            && let Some(at) = vector.find(text)
-        {
-            stays[at] = false;
-        }
-    }
-    let left = vector.lexemes.iter().zip(stays).filter(|(_, stays)| *stays);
-    TsVector { lexemes: left.map(|(lexeme, _)| lexeme.clone()).collect() }
+    let is_listed = mark_lexemes(vector, texts);
+    retain(vector, |at| !is_listed[at])
 }
 
 fn to_array(vector: &TsVector) -> ArrayValue {
-    let texts = vector.lexemes.iter().map(|lexeme| Datum::text(&*lexeme.text)).collect();
-    ArrayValue::from_elems(types::TEXT, texts)
+    ArrayValue::from_elems(types::TEXT, vector.lexemes().map(|lexeme| Datum::text(lexeme.text())).collect())
 }
 
 fn from_array(texts: &ArrayValue) -> PgResult<TsVector> {
@@ -167,7 +170,7 @@ fn from_array(texts: &ArrayValue) -> PgResult<TsVector> {
             let message = format!("word is too long ({} bytes, max {MAX_LEXEME_BYTES} bytes)", text.len());
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        lexemes.push(Lexeme { text: text.into(), positions: Vec::new() });
+        lexemes.push((text, Positions::new()));
     }
     TsVector::from_lexemes(lexemes)
 }
@@ -180,23 +183,23 @@ fn unnest(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         Attribute::new("positions", types::INT2_ARRAY),
         Attribute::new("weights", types::TEXT_ARRAY),
     ]);
-    let row = |lexeme: &Lexeme| {
+    let row = |lexeme: Lexeme<'_>| {
         let array = |element, elems: Vec<Datum>| Datum::Array(ArrayValue::from_elems(element, elems).into());
-        let (positions, weights) = if lexeme.positions.is_empty() {
+        let (positions, weights) = if !lexeme.has_positions() {
             (Datum::Null, Datum::Null)
         } else {
-            let places = lexeme.positions.iter().map(|position| Datum::Int2(position.word_number as i16));
+            let places = lexeme.positions().map(|position| Datum::Int2(position.word_number as i16));
             let letter =
-                |position: &Position| Datum::text(["D", "C", "B", "A"][usize::from(position.weight & 3)]);
+                |position: Position| Datum::text(["D", "C", "B", "A"][usize::from(position.weight & 3)]);
             (
                 array(types::INT2, places.collect()),
-                array(types::TEXT, lexeme.positions.iter().map(letter).collect()),
+                array(types::TEXT, lexeme.positions().map(letter).collect()),
             )
         };
-        let fields = vec![Datum::text(&*lexeme.text), positions, weights].into();
+        let fields = vec![Datum::text(lexeme.text()), positions, weights].into();
         Datum::Record(RecordValue { type_oid: types::RECORD, desc: desc.clone(), fields }.into())
     };
-    let rows: Vec<_> = vector.lexemes.iter().map(row).collect();
+    let rows: Vec<_> = vector.lexemes().map(row).collect();
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
@@ -388,7 +391,7 @@ mod tests {
     fn stored_form_round_trips() {
         for text in ["'a':1,3A 'w':5,6,12B,13A", "", "'x'"] {
             let Datum::TsVector(vector) = parse_datum(types::TSVECTOR, text) else { panic!() };
-            let back = TsVector::from_bytes(&vector.to_bytes()).unwrap();
+            let back = TsVector::from_bytes(vector.as_bytes()).unwrap();
             assert!(back.compare(&vector).is_eq());
         }
         for text in ["'1' & ( '2' | !'3':*A ) <2> '4'", ""] {

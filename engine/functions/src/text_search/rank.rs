@@ -13,7 +13,9 @@ use crate::text_search::tsquery::{BinaryOperator, Node, QueryWord, TsQuery};
 use crate::text_search::tsvector::{Lexeme, MAX_POSITION, Position, TsVector};
 use crate::{ArrayValue, Datum, interrupts};
 use redoubt_error::{PgError, PgResult, code};
+use smallvec::SmallVec;
 use std::ptr;
+use std::sync::LazyLock;
 
 /// The default scores of the weights D, C, B and A.
 const DEFAULT_WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
@@ -62,12 +64,14 @@ fn parse_rank_weights(array: &ArrayValue) -> PgResult<[f32; 4]> {
 
 /// Returns the document's length: the number of positions, counting a lexeme without positions as one.
 fn document_length(vector: &TsVector) -> usize {
-    vector.lexemes.iter().map(|lexeme| lexeme.positions.len().max(1)).sum()
+    vector.lexemes().map(|lexeme| lexeme.positions().len().max(1)).sum()
 }
+
+type QueryWords<'q> = SmallVec<[&'q QueryWord; 8]>;
 
 /// Collects the words of a query in PostgreSQL's storage order, with right operands first.
 #[recursive::recursive]
-fn collect_query_words<'q>(node: &'q Node, words: &mut Vec<&'q QueryWord>) {
+fn collect_query_words<'q>(node: &'q Node, words: &mut QueryWords<'q>) {
     match node {
         Node::Word(word) => words.push(word),
         Node::Not(operand) => collect_query_words(operand, words),
@@ -79,8 +83,8 @@ fn collect_query_words<'q>(node: &'q Node, words: &mut Vec<&'q QueryWord>) {
 }
 
 /// Returns the words of a query, sorted and without duplicates.
-fn unique_words(node: &Node) -> Vec<&QueryWord> {
-    let mut words = Vec::new();
+fn unique_words(node: &Node) -> QueryWords<'_> {
+    let mut words = QueryWords::new();
     collect_query_words(node, &mut words);
     words.sort_by(|a, b| a.text.as_bytes().cmp(b.text.as_bytes()));
     words.dedup_by(|later, first| later.text == first.text);
@@ -89,10 +93,17 @@ fn unique_words(node: &Node) -> Vec<&QueryWord> {
 
 /// Returns the score factor for two words at the given distance.
 fn distance_score(distance: i32) -> f32 {
-    if distance > 100 {
-        return 1e-30;
-    }
-    (1.0 / (1.005 + 0.05 * libm::exp(f64::from(distance as f32) / 1.5 - 2.0))) as f32
+    static SCORES: LazyLock<[f32; 101]> = LazyLock::new(|| {
+        std::array::from_fn(|distance| (1.0 / (1.005 + 0.05 * libm::exp(distance as f64 / 1.5 - 2.0))) as f32)
+    });
+    SCORES.get(distance as usize).copied().unwrap_or(1e-30)
+}
+
+/// Returns the positions of a lexeme. For one without recorded positions, it returns a position that is far from all
+/// real ones.
+fn positions_or_default(lexeme: Lexeme<'_>) -> impl Iterator<Item = Position> {
+    let default = Position { word_number: MAX_POSITION, weight: 0 };
+    lexeme.positions().chain((!lexeme.has_positions()).then_some(default))
 }
 
 fn rank_and_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
@@ -100,26 +111,17 @@ fn rank_and_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResul
     if words.len() < 2 {
         return rank_or_query(weights, vector, node);
     }
-    /// The position assumed for a word that has no recorded positions. It is far from all real positions.
-    const DEFAULT_WORD_POSITIONS: [Position; 1] = [Position { word_number: MAX_POSITION, weight: 0 }];
-    let weight = |position: &Position| weights[usize::from(position.weight)];
+    let weight = |position: Position| weights[usize::from(position.weight)];
     let mut result = -1.0_f32;
-    let mut found: Vec<Option<&[Position]>> = vec![None; words.len()];
-    let is_unknown = |positions: &[Position]| std::ptr::eq(positions, DEFAULT_WORD_POSITIONS.as_slice());
+    let mut found: SmallVec<[Option<Lexeme<'_>>; 8]> = smallvec::smallvec![None; words.len()];
     for (at, word) in words.iter().enumerate() {
-        for lexeme in matching_lexemes(vector, word) {
-            let here: &[Position] = if lexeme.positions.is_empty() {
-                const { &DEFAULT_WORD_POSITIONS }
-            } else {
-                &lexeme.positions
-            };
-            let here_unknown = lexeme.positions.is_empty();
+        for here in matching_lexemes(vector, word) {
             found[at] = Some(here);
             for there in found[..at].iter().flatten() {
                 interrupts::check()?;
-                let unknown = here_unknown || is_unknown(there);
-                for a in here {
-                    for b in *there {
+                let unknown = !here.has_positions() || !there.has_positions();
+                for a in positions_or_default(here) {
+                    for b in positions_or_default(*there) {
                         let mut distance = i32::from(a.word_number.abs_diff(b.word_number));
                         if distance == 0 && !unknown {
                             continue;
@@ -150,11 +152,9 @@ fn rank_or_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult
     let mut result = 0.0_f32;
     for lexeme in words.iter().flat_map(|word| matching_lexemes(vector, word)) {
         interrupts::check()?;
-        let of_positions: Vec<f32> =
-            lexeme.positions.iter().map(|position| weights[usize::from(position.weight)]).collect();
-        let of_positions = if of_positions.is_empty() { vec![weights[0]] } else { of_positions };
+        let of_positions = positions_or_default(lexeme).map(|position| weights[usize::from(position.weight)]);
         let (mut sum, mut best, mut best_at) = (0.0_f32, -1.0_f32, 0);
-        for (at, weight) in of_positions.into_iter().enumerate() {
+        for (at, weight) in of_positions.enumerate() {
             sum += weight / ((at + 1) * (at + 1)) as f32;
             if weight > best {
                 (best, best_at) = (weight, at);
@@ -167,7 +167,7 @@ fn rank_or_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult
 }
 
 fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i32) -> PgResult<f32> {
-    let (Some(node), lexemes) = (&query.0, vector.lexemes.len()) else { return Ok(0.0) };
+    let (Some(node), lexemes) = (&query.0, vector.lexemes().len()) else { return Ok(0.0) };
     if lexemes == 0 {
         return Ok(0.0);
     }
@@ -180,14 +180,13 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
     if result < 0.0 {
         result = 1e-20;
     }
-    let length = document_length(vector);
     let by_logarithm =
         |result: f32, count: usize| (f64::from(result) / (((count + 1) as f64).ln() / 2.0_f64.ln())) as f32;
     if normalization & method::DIVIDE_BY_LOG_LENGTH != 0 {
-        result = by_logarithm(result, length);
+        result = by_logarithm(result, document_length(vector));
     }
     if normalization & method::DIVIDE_BY_LENGTH != 0 {
-        result /= length as f32;
+        result /= document_length(vector) as f32;
     }
     if normalization & method::DIVIDE_BY_LEXEME_COUNT != 0 {
         result /= lexemes as f32;
@@ -205,7 +204,7 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
 struct QueryWordOccurrence {
     position: Position,
     /// The indexes of the query words that occur at this position.
-    word_indexes: Vec<usize>,
+    word_indexes: SmallVec<[usize; 2]>,
 }
 
 /// A candidate cover for `ts_rank_cd`: the query words that occur in a range of the text, with their positions.
@@ -249,14 +248,14 @@ impl SearchableDocument for CoverCandidate<'_> {
 
 /// Returns every position in the text at which a query word occurs, in order.
 fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<QueryWordOccurrence>> {
-    let mut found: Vec<(Position, *const Lexeme, usize)> = Vec::new();
+    let mut found: Vec<(Position, *const u8, usize)> = Vec::new();
     for (number, word) in words.iter().enumerate() {
         for lexeme in matching_lexemes(vector, word) {
             interrupts::check()?;
             let wanted =
-                |position: &&Position| word.weight_mask == 0 || word.weight_mask & 1 << position.weight != 0;
-            let places = lexeme.positions.iter().filter(wanted);
-            found.extend(places.map(|position| (*position, std::ptr::from_ref(lexeme), number)));
+                |position: &Position| word.weight_mask == 0 || word.weight_mask & 1 << position.weight != 0;
+            let places = lexeme.positions().filter(wanted);
+            found.extend(places.map(|position| (position, lexeme.bytes.as_ptr(), number)));
         }
     }
     found.sort_by_key(|(position, lexeme, _)| (position.word_number, position.weight, *lexeme));
@@ -267,7 +266,7 @@ fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Quer
             Some(entry) if last == Some((position.word_number, position.weight, lexeme)) => {
                 entry.word_indexes.push(word)
             }
-            _ => entries.push(QueryWordOccurrence { position, word_indexes: vec![word] }),
+            _ => entries.push(QueryWordOccurrence { position, word_indexes: smallvec::smallvec![word] }),
         }
         last = Some((position.word_number, position.weight, lexeme));
     }
@@ -320,7 +319,7 @@ fn cover_density_rank(
     normalization: i32,
 ) -> PgResult<f32> {
     let Some(node) = &query.0 else { return Ok(0.0) };
-    let mut words = Vec::new();
+    let mut words = QueryWords::new();
     collect_query_words(node, &mut words);
     let entries = find_query_hits(vector, &words)?;
     if entries.is_empty() {
@@ -352,12 +351,12 @@ fn cover_density_rank(
         covers += 1;
         start = found.next_search_start;
     }
-    let (length, lexemes) = (document_length(vector) as f64, vector.lexemes.len() as f64);
+    let (length, lexemes) = (|| document_length(vector) as f64, vector.lexemes().len() as f64);
     if normalization & method::DIVIDE_BY_LOG_LENGTH != 0 {
-        result /= (length + 1.0).ln();
+        result /= (length() + 1.0).ln();
     }
     if normalization & method::DIVIDE_BY_LENGTH != 0 {
-        result /= length;
+        result /= length();
     }
     if normalization & method::DIVIDE_BY_COVER_DISTANCE != 0 && covers > 0 && inverse_distances > 0.0 {
         result /= f64::from(covers) / inverse_distances;

@@ -2,7 +2,7 @@
 
 use super::dictionary::{LexizeResult, TsDictionary, WordLexemes};
 use super::parser::{Kind, TOKEN_TYPES, Tokenizer};
-use super::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector};
+use super::tsvector::{MAX_LEXEME_BYTES, MAX_POSITION, Position, Positions, TsVector};
 use crate::args::{OidArg, arg, builtins};
 use crate::set_returning::{Rows, SrfTable};
 use crate::text::unicode::CtypeRules;
@@ -158,7 +158,7 @@ pub fn texts_to_tsvector(
     leave_gaps: bool,
 ) -> PgResult<TsVector> {
     let mut reader = DocumentTokenizer::new(ctx, config)?;
-    let mut found: std::collections::HashMap<String, Vec<Position>> = Default::default();
+    let mut found: std::collections::HashMap<String, Positions> = Default::default();
     for text in texts {
         let mut has_lexemes = false;
         reader.read_tokens(text.as_ref(), |token| {
@@ -173,9 +173,7 @@ pub fn texts_to_tsvector(
         })?;
         reader.last_position += u16::from(leave_gaps && has_lexemes);
     }
-    TsVector::from_lexemes(
-        found.into_iter().map(|(text, positions)| Lexeme { text: text.into(), positions }).collect(),
-    )
+    TsVector::from_lexemes(found.into_iter().collect())
 }
 
 fn to_tsvector(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsVector> {

@@ -5,6 +5,7 @@ use crate::io::binary::{BinaryReader, validate_client_text};
 use crate::text::is_c_space;
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, code};
+use smallvec::SmallVec;
 
 /// The longest lexeme, in bytes.
 pub(crate) const MAX_LEXEME_BYTES: usize = (1 << 11) - 1;
@@ -24,20 +25,55 @@ pub struct Position {
     pub weight: u8,
 }
 
-/// A lexeme and its positions. An empty list means that the positions are unknown.
-#[derive(Clone, Debug)]
-pub struct Lexeme {
-    /// The lexeme's text.
-    pub text: Box<str>,
-    /// The positions, in ascending order and without duplicates.
-    pub positions: Vec<Position>,
+/// The positions of a lexeme that is not part of a vector yet.
+pub(crate) type Positions = SmallVec<[Position; 4]>;
+
+/// A lexeme of a vector, with its positions.
+#[derive(Clone, Copy, Debug)]
+pub struct Lexeme<'a> {
+    /// The lexeme's text, in UTF-8.
+    pub bytes: &'a [u8],
+    positions: &'a [[u8; 2]],
 }
 
 /// A `tsvector`: lexemes in byte order, without duplicates.
-#[derive(Clone, Debug, Default)]
+///
+/// It is kept in its binary form, which is also the stored one: the number of lexemes, and for each its text, a zero
+/// byte, the number of its positions, and the positions.
+#[derive(Clone, Debug)]
 pub struct TsVector {
-    /// The lexemes.
-    pub lexemes: Vec<Lexeme>,
+    bytes: Vec<u8>,
+    /// Where the text of each lexeme starts and ends in `bytes`.
+    text_ranges: Vec<[u32; 2]>,
+}
+
+/// The size of the number of lexemes in the binary form.
+const HEADER_BYTES: usize = 4;
+
+impl Position {
+    #[inline]
+    fn from_bytes(bytes: [u8; 2]) -> Self {
+        let packed = u16::from_be_bytes(bytes);
+        Position { word_number: packed & MAX_POSITION, weight: (packed >> 14) as u8 }
+    }
+}
+
+impl<'a> Lexeme<'a> {
+    /// Returns the lexeme's text.
+    pub fn text(self) -> &'a str {
+        str::from_utf8(self.bytes).expect("a vector has only valid text")
+    }
+
+    /// Returns the positions, in ascending order and without duplicates. If there are none, they are unknown.
+    #[inline]
+    pub fn positions(self) -> impl ExactSizeIterator<Item = Position> + Clone + 'a {
+        self.positions.iter().map(|bytes| Position::from_bytes(*bytes))
+    }
+
+    #[inline]
+    pub(crate) fn has_positions(self) -> bool {
+        !self.positions.is_empty()
+    }
 }
 
 /// I/O functions of `tsvector`.
@@ -49,7 +85,7 @@ pub(crate) static TSVECTOR_IO: TypeIo = TypeIo {
     },
     recv: |bytes, _, _| TsVector::from_bytes(bytes).map(TsVector::into_datum),
     send: |datum, _: &dyn Env, out| {
-        out.extend(as_tsvector(datum)?.to_bytes());
+        out.extend_from_slice(as_tsvector(datum)?.as_bytes());
         Ok(())
     },
 };
@@ -137,9 +173,9 @@ pub(crate) fn read_word<'a>(text: &'a str, is_query: bool, whole: &str) -> PgRes
 }
 
 /// Parses the positions after a word, such as `:1A,2B`.
-fn read_positions<'a>(mut rest: &'a str, whole: &str) -> PgResult<(Vec<Position>, &'a str)> {
+fn read_positions<'a>(mut rest: &'a str, whole: &str) -> PgResult<(Positions, &'a str)> {
     let malformed = || syntax_error(false, whole);
-    let mut positions: Vec<Position> = Vec::new();
+    let mut positions = Positions::new();
     loop {
         let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
         if digits == 0 {
@@ -180,25 +216,56 @@ fn read_positions<'a>(mut rest: &'a str, whole: &str) -> PgResult<(Vec<Position>
 }
 
 /// Sorts positions and removes duplicates, keeping the highest weight at each position.
-fn sort_and_dedup_positions(positions: &mut Vec<Position>) {
+fn sort_and_dedup_positions(positions: &mut Positions) {
     positions.sort_by(|a, b| a.word_number.cmp(&b.word_number).then(b.weight.cmp(&a.weight)));
     positions.dedup_by(|later, first| later.word_number == first.word_number);
     positions.truncate(MAX_POSITIONS);
 }
 
 impl TsVector {
+    /// Builds a vector from lexemes that are sorted and distinct, as the positions of each are.
+    pub(crate) fn from_sorted<'t>(
+        lexemes: impl Iterator<Item = (&'t [u8], impl IntoIterator<Item = Position>)>,
+    ) -> Self {
+        /// The size of a short word with one position.
+        const USUAL_LEXEME_BYTES: usize = 12;
+        let expected = lexemes.size_hint().0;
+        let mut bytes = Vec::with_capacity(HEADER_BYTES + expected * USUAL_LEXEME_BYTES);
+        let mut text_ranges = Vec::with_capacity(expected);
+        bytes.resize(HEADER_BYTES, 0);
+        for (text, positions) in lexemes {
+            text_ranges.push([bytes.len() as u32, (bytes.len() + text.len()) as u32]);
+            bytes.extend_from_slice(text);
+            bytes.extend_from_slice(&[0; 3]);
+            let first = bytes.len();
+            for position in positions {
+                bytes.extend_from_slice(
+                    &(u16::from(position.weight) << 14 | position.word_number).to_be_bytes(),
+                );
+            }
+            let count = ((bytes.len() - first) / 2) as u16;
+            bytes[first - 2..first].copy_from_slice(&count.to_be_bytes());
+        }
+        bytes[..HEADER_BYTES].copy_from_slice(&(text_ranges.len() as u32).to_be_bytes());
+        TsVector { bytes, text_ranges }
+    }
+
     /// Builds a vector from lexemes in any order, merging duplicates.
-    pub(crate) fn from_lexemes(mut lexemes: Vec<Lexeme>) -> PgResult<Self> {
-        lexemes.sort_by(|a, b| a.text.as_bytes().cmp(b.text.as_bytes()));
+    pub(crate) fn from_lexemes(mut lexemes: Vec<(impl AsRef<str>, Positions)>) -> PgResult<Self> {
+        lexemes.sort_by(|a, b| text_order(a.0.as_ref().as_bytes(), b.0.as_ref().as_bytes()));
         lexemes.dedup_by(|later, first| {
-            let same = later.text == first.text;
+            let same = later.0.as_ref() == first.0.as_ref();
             if same {
-                first.positions.append(&mut later.positions);
+                first.1.append(&mut later.1);
             }
             same
         });
-        lexemes.iter_mut().for_each(|lexeme| sort_and_dedup_positions(&mut lexeme.positions));
-        let vector = TsVector { lexemes };
+        for (_, positions) in lexemes.iter_mut().filter(|(_, positions)| positions.len() > 1) {
+            sort_and_dedup_positions(positions);
+        }
+        let sorted =
+            lexemes.iter().map(|(text, positions)| (text.as_ref().as_bytes(), positions.iter().copied()));
+        let vector = TsVector::from_sorted(sorted);
         let bytes = vector.stored_bytes();
         if bytes > MAX_TEXT_BYTES {
             let message =
@@ -219,11 +286,11 @@ impl TsVector {
                     format!("word is too long ({} bytes, max {MAX_LEXEME_BYTES} bytes)", word.text.len());
                 return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
             }
-            let mut positions = Vec::new();
+            let mut positions = Positions::new();
             if let Some(behind) = rest.strip_prefix(':') {
                 (positions, rest) = read_positions(behind, whole)?;
             }
-            lexemes.push(Lexeme { text: word.text.into(), positions });
+            lexemes.push((word.text, positions));
             rest = rest.trim_start_matches(is_c_space);
         }
         Self::from_lexemes(lexemes)
@@ -234,64 +301,75 @@ impl TsVector {
     }
 
     fn to_text(&self) -> String {
-        let mut out = String::new();
-        for (at, lexeme) in self.lexemes.iter().enumerate() {
+        let mut out = String::with_capacity(self.bytes.len() + self.bytes.len() / 2);
+        for (at, lexeme) in self.lexemes().enumerate() {
             if at > 0 {
                 out.push(' ');
             }
-            write_quoted(&lexeme.text, &mut out);
-            for (at, position) in lexeme.positions.iter().enumerate() {
+            write_quoted(lexeme.text(), &mut out);
+            for (at, position) in lexeme.positions().enumerate() {
                 out.push(if at == 0 { ':' } else { ',' });
-                out.push_str(&position.word_number.to_string());
+                out.push_str(itoa::Buffer::new().format(position.word_number));
                 out.push_str(["", "C", "B", "A"][usize::from(position.weight & 3)]);
             }
         }
         out
     }
 
-    /// The binary form, which is also the stored one.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = (self.lexemes.len() as u32).to_be_bytes().to_vec();
-        for lexeme in &self.lexemes {
-            out.extend_from_slice(lexeme.text.as_bytes());
-            out.push(0);
-            out.extend((lexeme.positions.len() as u16).to_be_bytes());
-            for position in &lexeme.positions {
-                out.extend((u16::from(position.weight) << 14 | position.word_number).to_be_bytes());
-            }
-        }
-        out
+    /// Returns the binary form.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.bytes
     }
 
-    /// Reads the binary form.
+    /// Reads the binary form. A client may send lexemes and positions in any order.
     ///
     /// # Errors
     /// `08P01`, `22P03` and `22021` for malformed bytes.
     pub fn from_bytes(bytes: &[u8]) -> PgResult<Self> {
+        if let Some(text_ranges) = locate_sorted_lexemes(bytes) {
+            return Ok(TsVector { bytes: bytes.into(), text_ranges });
+        }
         let mut reader = BinaryReader::new(bytes);
         let count = reader.i32()?;
         let mut lexemes = Vec::new();
         for _ in 0..count {
             let rest = reader.rest();
             let len = memchr::memchr(0, rest).ok_or_else(crate::io::binary::insufficient_data_error)?;
-            let text = validate_client_text(reader.take(len)?)?.into();
+            let text = validate_client_text(reader.take(len)?)?;
             reader.take(1)?;
-            let mut positions = Vec::new();
-            for _ in 0..reader.i16()? as u16 {
-                let packed = reader.i16()? as u16;
-                positions.push(Position { word_number: packed & MAX_POSITION, weight: (packed >> 14) as u8 });
-            }
-            lexemes.push(Lexeme { text, positions });
+            let position_count = usize::from(reader.i16()? as u16);
+            let positions = reader.take(2 * position_count)?.as_chunks().0.iter();
+            lexemes.push((text, positions.map(|bytes| Position::from_bytes(*bytes)).collect()));
         }
         reader.finish()?;
         Self::from_lexemes(lexemes)
     }
 
+    /// Returns the lexemes, in byte order.
+    #[inline]
+    pub fn lexemes(&self) -> impl ExactSizeIterator<Item = Lexeme<'_>> + Clone {
+        self.lexemes_from(0)
+    }
+
+    /// Returns the lexemes from an index on.
+    #[inline]
+    pub(crate) fn lexemes_from(&self, first: usize) -> impl ExactSizeIterator<Item = Lexeme<'_>> + Clone {
+        self.text_ranges[first..].iter().map(|&[start, end]| {
+            let (text, rest) = self.bytes[start as usize..].split_at((end - start) as usize);
+            let count = usize::from(u16::from_be_bytes([rest[1], rest[2]]));
+            Lexeme { bytes: text, positions: &rest[3..].as_chunks().0[..count] }
+        })
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.bytes.capacity() + self.text_ranges.capacity() * size_of::<[u32; 2]>()
+    }
+
     /// Returns the bytes that the lexemes and positions take in PostgreSQL's stored form. The size limit applies to
     /// this.
     fn stored_bytes(&self) -> usize {
-        self.lexemes.iter().fold(0, |at, lexeme| {
-            let end = at + lexeme.text.len();
+        self.lexemes().fold(0, |at, lexeme| {
+            let end = at + lexeme.bytes.len();
             match lexeme.positions.len() {
                 0 => end,
                 count => end.next_multiple_of(2) + 2 + 2 * count,
@@ -302,15 +380,15 @@ impl TsVector {
     /// Appends a memory-comparable key in PostgreSQL's order: by stored size, number of lexemes, then lexeme by lexeme.
     /// Lexemes with positions, with more positions and with later positions sort first.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
-        let size = 8 + 4 * self.lexemes.len() + self.stored_bytes();
+        let size = 8 + 4 * self.text_ranges.len() + self.stored_bytes();
         out.extend((size as u32).to_be_bytes());
-        out.extend((self.lexemes.len() as u32).to_be_bytes());
-        for lexeme in &self.lexemes {
+        out.extend((self.text_ranges.len() as u32).to_be_bytes());
+        for lexeme in self.lexemes() {
             out.push(u8::from(lexeme.positions.is_empty()));
-            out.extend_from_slice(lexeme.text.as_bytes());
+            out.extend_from_slice(lexeme.bytes);
             out.push(0);
             out.extend((!(lexeme.positions.len() as u16)).to_be_bytes());
-            for position in &lexeme.positions {
+            for position in lexeme.positions() {
                 out.extend((!position.word_number).to_be_bytes());
                 out.push(!position.weight);
             }
@@ -318,7 +396,7 @@ impl TsVector {
     }
 
     /// Returns the memory-comparable key as a new vector.
-    pub(crate) fn sort_key(&self) -> Vec<u8> {
+    fn sort_key(&self) -> Vec<u8> {
         let mut key = Vec::new();
         self.encode_key(&mut key);
         key
@@ -326,13 +404,68 @@ impl TsVector {
 
     /// Compares two vectors in PostgreSQL's order, by comparing their keys.
     pub(crate) fn compare(&self, other: &Self) -> std::cmp::Ordering {
-        self.sort_key().cmp(&other.sort_key())
+        if self.bytes == other.bytes {
+            return std::cmp::Ordering::Equal;
+        }
+        let size = |vector: &Self| 4 * vector.text_ranges.len() + vector.stored_bytes();
+        size(self).cmp(&size(other)).then_with(|| self.sort_key().cmp(&other.sort_key()))
     }
 
-    /// Returns the index of a lexeme in the vector.
-    pub(crate) fn find(&self, text: &str) -> Option<usize> {
-        self.lexemes.binary_search_by(|lexeme| lexeme.text.as_bytes().cmp(text.as_bytes())).ok()
+    /// Returns the index of a lexeme in the vector, or else that of the first greater one.
+    pub(crate) fn find(&self, text: &str) -> Result<usize, usize> {
+        self.text_ranges.binary_search_by(|&[start, end]| {
+            text_order(&self.bytes[start as usize..end as usize], text.as_bytes())
+        })
     }
+}
+
+/// Compares lexemes by their bytes. Most differ too early for `memcmp` to pay.
+#[inline]
+fn text_order(a: &[u8], b: &[u8]) -> std::cmp::Ordering {
+    a.iter().cmp(b)
+}
+
+/// Returns where the text of each lexeme is, if `bytes` are exactly what [`TsVector::from_lexemes`] would make of them.
+fn locate_sorted_lexemes(bytes: &[u8]) -> Option<Vec<[u32; 2]>> {
+    // PostgreSQL's form, to which the limit applies, is never longer.
+    let count = u32::from_be_bytes(*bytes.first_chunk().filter(|_| bytes.len() <= MAX_TEXT_BYTES)?) as usize;
+    let mut ranges = Vec::with_capacity(count.min(bytes.len() / 3));
+    let (mut start, mut last, mut last_prefix): (_, &[u8], _) = (HEADER_BYTES, &[], 0);
+    for _ in 0..count {
+        let rest = bytes.get(start..)?;
+        let (len, prefix) = scan_text(rest)?;
+        let (text, [_, high, low, rest @ ..]) = rest.split_at(len) else { return None };
+        let positions = rest.as_chunks().0.get(..usize::from(u16::from_be_bytes([*high, *low])))?;
+        let word_number = |bytes: &[u8; 2]| Position::from_bytes(*bytes).word_number;
+        let is_next = prefix > last_prefix || prefix == last_prefix && text > last;
+        let has_sorted_positions = positions.len() < 2
+            || positions.len() <= MAX_POSITIONS
+                && positions.is_sorted_by(|a, b| word_number(a) < word_number(b));
+        if !is_next || !has_sorted_positions {
+            return None;
+        }
+        ranges.push([start as u32, (start + len) as u32]);
+        (start, last, last_prefix) = (start + len + 3 + 2 * positions.len(), text, prefix);
+    }
+    (start == bytes.len()).then_some(ranges)
+}
+
+/// Returns the length of the UTF-8 text that ends at the first zero byte, and its first eight bytes as a big-endian
+/// number.
+#[inline]
+fn scan_text(bytes: &[u8]) -> Option<(usize, u64)> {
+    const ONES: u128 = u128::MAX / 0xff;
+    if let Some(chunk) = bytes.first_chunk() {
+        // The lowest marked byte is the first that is zero or not ASCII.
+        let word = u128::from_le_bytes(*chunk);
+        let len = ((word.wrapping_sub(ONES) | word) & ONES << 7).trailing_zeros() as usize / 8;
+        if chunk.get(len) == Some(&0) {
+            let text = word & !(u128::MAX << (8 * len));
+            return Some((len, (text as u64).swap_bytes()));
+        }
+    }
+    let text = str::from_utf8(&bytes[..memchr::memchr(0, bytes)?]).ok()?;
+    Some((text.len(), crate::key::leading_u64(text.as_bytes())))
 }
 
 /// Appends a lexeme in quotes; quotes and backslashes inside are doubled.
@@ -345,4 +478,26 @@ pub(crate) fn write_quoted(text: &str, out: &mut String) {
         out.push(c);
     }
     out.push('\'');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_bytes_are_rejected_or_give_a_sorted_vector() {
+        let text = "a:1,3A ab abcdefgh:2 abcdefghi:7,8 abcdefghijklmnopq:9 bä:5 w:5,6,12B,13A ω";
+        let stored = TsVector::parse(text).unwrap().bytes;
+        assert_eq!(locate_sorted_lexemes(&stored).map(|ranges| ranges.len()), Some(8));
+        for at in 0..stored.len() {
+            assert!(TsVector::from_bytes(&stored[..at]).is_err());
+            for byte in [0, 1, 2, b'a', b'i', b'z', 0x80, 0xc3, 0xff] {
+                let mut bent = stored.clone();
+                bent[at] = byte;
+                let Ok(vector) = TsVector::from_bytes(&bent) else { continue };
+                let lexemes = vector.lexemes().map(|lexeme| (lexeme.text(), lexeme.positions().collect()));
+                assert_eq!(TsVector::from_lexemes(lexemes.collect()).unwrap().bytes, vector.bytes);
+            }
+        }
+    }
 }

@@ -145,17 +145,15 @@ fn ts_stat(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) ->
         column_types_matcher(&[types::TSVECTOR]),
         &mut |row| {
             let [Datum::TsVector(vector)] = row else { return Ok(()) };
-            for lexeme in &vector.lexemes {
+            for lexeme in vector.lexemes() {
                 let found = match wanted.contains(&true) {
-                    true => lexeme
-                        .positions
-                        .iter()
-                        .filter(|position| wanted[usize::from(position.weight)])
-                        .count(),
-                    false => lexeme.positions.len().max(1),
+                    true => {
+                        lexeme.positions().filter(|position| wanted[usize::from(position.weight)]).count()
+                    }
+                    false => lexeme.positions().len().max(1),
                 };
                 if found > 0 {
-                    let count = counts.entry(lexeme.text.clone()).or_default();
+                    let count = counts.entry(lexeme.text().into()).or_default();
                     *count = (count.0.saturating_add(1), count.1.saturating_add(found as i32));
                 }
             }

@@ -2,7 +2,7 @@
 
 use super::{Evaluation, PathError, PathResult, ResultSink, suppressible_error};
 use crate::Jsonb;
-use crate::jsonpath::item::Item;
+use crate::jsonpath::item::{Item, Items};
 use crate::jsonpath::{BinaryOp, Step, StepChain, UnaryOp};
 use crate::numeric::Numeric;
 use redoubt_error::code;
@@ -11,20 +11,21 @@ impl<'a> Evaluation<'a, '_> {
     pub(super) fn eval_arithmetic(
         &mut self,
         operator: BinaryOp,
-        left: &StepChain,
-        right: &StepChain,
+        left: &'a StepChain,
+        right: &'a StepChain,
         item: &Item<'a>,
     ) -> PathResult<Numeric> {
-        let left = self.eval_operand(left, item, true)?;
-        let right = self.eval_operand(right, item, true)?;
+        let (mut lefts, mut rights) = (Items::new(), Items::new());
+        self.eval_operand(left, item, true, &mut lefts)?;
+        self.eval_operand(right, item, true, &mut rights)?;
         let single = |values: &[Item<'a>], side: &str| match values {
-            [value] => match value.value() {
-                Jsonb::Number(number) => Ok(number.clone()),
+            [value] => match value.value().into_owned() {
+                Jsonb::Number(number) => Ok(number),
                 _ => non_numeric_operand_error(operator, side),
             },
             _ => non_numeric_operand_error(operator, side),
         };
-        let (left, right) = (single(&left, "left")?, single(&right, "right")?);
+        let (left, right) = (single(&lefts, "left")?, single(&rights, "right")?);
         let result = match operator {
             BinaryOp::Add => left.add(&right),
             BinaryOp::Sub => left.subtract(&right),
@@ -38,17 +39,18 @@ impl<'a> Evaluation<'a, '_> {
     pub(super) fn execute_unary_sign(
         &mut self,
         operator: UnaryOp,
-        operand: &StepChain,
-        steps: &[Step],
+        operand: &'a StepChain,
+        steps: &'a [Step],
         item: &Item<'a>,
         mut found: ResultSink<'_, 'a>,
     ) -> PathResult<bool> {
-        let values = self.eval_operand(operand, item, true)?;
+        let mut values = Items::new();
+        self.eval_operand(operand, item, true, &mut values)?;
         let only_existence = found.is_none() && steps.len() == 1;
         let mut any = false;
         for value in values {
-            let number = match value.value() {
-                Jsonb::Number(number) => number.clone(),
+            let number = match value.value().into_owned() {
+                Jsonb::Number(number) => number,
                 _ if only_existence => continue,
                 _ => {
                     let sign = if operator == UnaryOp::Minus { '-' } else { '+' };

@@ -43,7 +43,10 @@ impl Parser<'_> {
             Some("type") => Method::Type,
             Some("floor") => Method::Floor,
             Some("ceiling") => Method::Ceiling,
-            Some("keyvalue") => Method::KeyValue,
+            Some("keyvalue") => {
+                self.has_keyvalue = true;
+                Method::KeyValue
+            }
             Some("datetime") => {
                 self.advance()?;
                 let template = if matches!(self.lookahead.token, Token::String(_)) {

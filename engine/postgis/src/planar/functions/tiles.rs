@@ -22,7 +22,8 @@ use redoubt_error::PgResult;
 use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{
-    AggState, Attribute, CallContext, Datum, Env, InternalState, Jsonb, RecordValue, io, memory, types,
+    AggState, Attribute, CallContext, Datum, Env, InternalState, Jsonb, JsonbRef, RecordValue, io, memory,
+    types,
 };
 use rstar::Envelope;
 use rustc_hash::FxHashMap;
@@ -211,11 +212,10 @@ impl Layer {
                     feature.tags.extend([key, self.values.intern(value)]);
                 }
                 (field, None) => {
-                    let Jsonb::Object(members) = <&Jsonb>::from_datum(field)? else { continue };
-                    for (name, member) in members {
-                        let key = self.keys.intern(name.to_string());
+                    for (name, member) in JsonbRef::from_datum(field)?.members() {
+                        let key = self.keys.intern(name.as_str().unwrap_or_default().to_string());
                         feature.tags.extend(
-                            json_property(member)
+                            json_property(&member.view())
                                 .into_iter()
                                 .flat_map(|value| [key, self.values.intern(value)]),
                         );
@@ -342,7 +342,7 @@ fn column_property(env: &dyn Env, field: &Datum, column: &Attribute) -> PgResult
     })
 }
 
-fn json_property(member: &Jsonb) -> Option<TileValue> {
+fn json_property(member: &Jsonb<'_>) -> Option<TileValue> {
     match member {
         Jsonb::Bool(value) => Some(TileValue::Bool(*value)),
         Jsonb::String(value) => Some(TileValue::Str(value.to_string())),
