@@ -214,14 +214,17 @@ fn a_nested_loop_handles_any_inner_side_that_exceeds_memory() {
 #[test]
 fn unsupported_queries_fail_when_datafusion_is_forced() {
     let server = Server::start(&scratch_dir("analytics-refused").join("data"));
-    server.psql("CREATE TABLE t (a int PRIMARY KEY, b text, c int[], p tsvector)");
+    server.psql("CREATE TABLE t (a int PRIMARY KEY, b text, c int[], p xml)");
     server.psql("INSERT INTO t (a, b, c) VALUES (1, 'x', '{1}'), (2, 'y', '{2}')");
     for (sql, what) in [
-        ("SELECT generate_series(1, a) FROM t", "set-returning functions"),
+        (
+            "SELECT generate_series(1, a), unnest(c) FROM t",
+            "several set-returning functions in a target list",
+        ),
         ("SELECT array_agg(a) OVER (ORDER BY b) FROM t", "a part of a partition"),
         ("SELECT sum(1 / a) OVER (ROWS 1 PRECEDING EXCLUDE CURRENT ROW) FROM t", "for some rows only"),
         ("SELECT a, random() FROM t", "function random"),
-        ("SELECT p FROM t", "columns of type tsvector"),
+        ("SELECT p FROM t", "columns of type xml"),
         ("SELECT c::int8[] FROM t", "casts of arrays"),
         ("SELECT a::regclass::int8 FROM t", "a cast to type regclass"),
         ("SELECT count(*) FROM generate_series(1, 3) WHERE now() > '2000-01-01'", "one-time filter"),

@@ -1,6 +1,6 @@
 //! Tests DataFusion with rows that do not come from a table, and with columns of types that have no vectorized kernels.
 
-use crate::run_queries;
+use crate::{assert_same, read_script, run_queries, run_script};
 use redoubt_conformance::{Server, scratch_dir};
 
 /// The test table. Some of its documents are stored out of line.
@@ -115,4 +115,17 @@ fn function_scans_that_exceed_datafusion_memory_fall_back_to_the_row_executor() 
     let forced =
         server.try_psql(&format!("{little} SET redoubt.executor = datafusion; SELECT max(g) FROM many() g"));
     assert!(forced.is_err_and(|error| error.contains("out of memory")));
+}
+
+#[test]
+fn documents_arrays_and_set_returning_functions_match_postgresql() {
+    let server = Server::start(&scratch_dir("analytics-documents").join("data"));
+    run_script(&server, &[], "document_tables.sql");
+    for setting in ["redoubt.executor=row", "redoubt.executor=datafusion"] {
+        assert_same(
+            &run_script(&server, &[setting], "documents.sql"),
+            &read_script("documents.out"),
+            setting,
+        );
+    }
 }

@@ -277,10 +277,10 @@ impl GroupsAccumulator for IntegerAvgAccumulator {
         let groups = take_states(&mut self.groups, to);
         let mut builder = ColumnBuilder::new(ArrowRepr::Numeric, groups.len());
         for group in groups {
-            if let (ColumnBuilder::Numeric(to, _), Some(units)) =
-                (&mut builder, decimal::divide_by_count((group.1, 0), group.0))
+            if let (ColumnBuilder::Numeric(to), Some(units)) =
+                (&mut builder, decimal::divide((group.1, 0), (group.0.into(), 0)))
             {
-                decimal::push_scaled_int(to, units);
+                decimal::push_scaled_int(to, units).map_err(to_datafusion)?;
                 continue;
             }
             let value = IntegerAvgAccumulator::average_to_datum(group).map_err(to_datafusion)?;

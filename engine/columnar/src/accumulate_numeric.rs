@@ -10,7 +10,7 @@ use crate::accumulate::{
 };
 use crate::error::to_datafusion;
 use crate::numeric_kernels::align_scales;
-use crate::repr::{ArrowRepr, ColumnBuilder};
+use crate::repr::{ArrowRepr, ColumnBuilder, ColumnReader};
 use crate::{batch_sums, decimal};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Int32Array, Int64Array};
 use arrow::datatypes::{Int32Type, Int64Type};
@@ -45,9 +45,7 @@ impl NumericSum {
 
     pub(crate) fn merge(&mut self, part: &NumericSum) -> PgResult<()> {
         self.count += part.count;
-        if !self.try_add_scaled(part.scaled_sum, part.scale) {
-            self.add_overflow(&part.scaled_sum_as_numeric()?)?;
-        }
+        self.add_scaled(part.scaled_sum, part.scale)?;
         part.overflow_sum.as_ref().map_or(Ok(()), |rest| self.add_overflow(rest))
     }
 
@@ -61,36 +59,37 @@ impl NumericSum {
             Some((self.scaled_sum, self.scale)).filter(|_| self.count > 0 && self.overflow_sum.is_none());
         match (
             collector,
-            if average { units.and_then(|sum| decimal::divide_by_count(sum, self.count)) } else { units },
+            if average { units.and_then(|sum| decimal::divide(sum, (self.count.into(), 0))) } else { units },
         ) {
-            (ColumnBuilder::Numeric(to, _), Some(units)) => decimal::push_scaled_int(to, units),
-            (collector, _) => collector.push(&self.sum_or_average(average)?)?,
+            (ColumnBuilder::Numeric(to), Some(units)) => decimal::push_scaled_int(to, units),
+            (collector, _) => collector.push(&self.sum_or_average(average)?),
         }
-        Ok(())
     }
 
     fn add(&mut self, numbers: &BinaryViewArray, row: usize) -> PgResult<()> {
-        if decimal::scaled_int_at(numbers, row)
-            .is_some_and(|(units, scale)| self.try_add_scaled(units, scale))
-        {
-            return Ok(());
+        match decimal::scaled_int_at(numbers, row) {
+            Some((units, scale)) => self.add_scaled(units, scale),
+            None => self.add_overflow(ColumnReader::Numeric(numbers).get(row)?.as_numeric()?),
         }
-        self.add_overflow(&into_numeric(decimal::datum_at(numbers, row)?)?)
     }
 
-    /// Adds a scaled integer. Returns false, leaving the sum unchanged, if it would overflow.
+    /// Adds a scaled integer. If the sum would exceed 128 bits, it starts again from that integer.
     #[inline]
-    fn try_add_scaled(&mut self, units: i128, scale: u32) -> bool {
+    fn add_scaled(&mut self, units: i128, scale: u32) -> PgResult<()> {
         // Zero is the same in every scale.
         if (scale == self.scale || self.scaled_sum == 0 && scale > self.scale)
             && let Some(sum) = self.scaled_sum.checked_add(units)
         {
             (self.scaled_sum, self.scale) = (sum, scale);
-            return true;
+            return Ok(());
         }
         let sum = align_scales((self.scaled_sum, self.scale), (units, scale))
             .and_then(|(own, other, scale)| Some((own.checked_add(other)?, scale)));
-        sum.inspect(|sum| (self.scaled_sum, self.scale) = *sum).is_some()
+        if sum.is_none() {
+            self.add_overflow(&self.scaled_sum_as_numeric())?;
+        }
+        (self.scaled_sum, self.scale) = sum.unwrap_or((units, scale));
+        Ok(())
     }
 
     fn add_overflow(&mut self, value: &Numeric) -> PgResult<()> {
@@ -103,14 +102,14 @@ impl NumericSum {
     }
 
     /// Converts `scaled_sum` to a numeric with display scale `scale`.
-    fn scaled_sum_as_numeric(&self) -> PgResult<Numeric> {
-        into_numeric(decimal::to_datum((self.scaled_sum, self.scale))?)
+    fn scaled_sum_as_numeric(&self) -> Numeric {
+        decimal::to_numeric((self.scaled_sum, self.scale))
     }
 
     fn total_sum(&self) -> PgResult<Numeric> {
         match &self.overflow_sum {
-            None => self.scaled_sum_as_numeric(),
-            Some(rest) => self.scaled_sum_as_numeric()?.add(rest),
+            None => Ok(self.scaled_sum_as_numeric()),
+            Some(rest) => self.scaled_sum_as_numeric().add(rest),
         }
     }
 
@@ -147,17 +146,15 @@ impl NumericSumAccumulator {
             && numbers.null_count() == 0
             && let Some(scale) = decimal::common_scale(numbers)
         {
-            let (all, mut left_over) =
-                (numbers.views().iter().map(|view| decimal::inline_scaled_value(*view)), Vec::new());
+            let (all, mut outcome) =
+                (numbers.views().iter().map(|view| decimal::inline_scaled_value(*view)), Ok(()));
             batch_sums::sum_by_group(groups, self.sums.len(), all, |group, count, units| {
                 self.sums[group].count += count;
-                if !self.sums[group].try_add_scaled(units, scale) {
-                    left_over.push((group, units));
+                if let Err(error) = self.sums[group].add_scaled(units, scale) {
+                    outcome = Err(error);
                 }
             });
-            return left_over.into_iter().try_for_each(|(group, units)| {
-                self.sums[group].add_overflow(&into_numeric(decimal::to_datum((units, scale))?)?)
-            });
+            return outcome;
         }
         for (row, &group) in groups.iter().enumerate() {
             if numbers.is_valid(row) && passes_filter(filter, row) {

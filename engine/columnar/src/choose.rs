@@ -6,8 +6,8 @@ use crate::run::DataFusionExecutor;
 use crate::subquery::can_stop_early;
 use crate::transition::{has_growing_state, sort_keys};
 use crate::translate::{
-    TranslateError, Translator, cannot_fail_after_first_row, depends_on_order, is_supplied_by_row_executor,
-    is_uncorrelated,
+    TranslateError, Translator, cannot_fail_after_first_row, is_supplied_by_row_executor, is_uncorrelated,
+    uses_transition_functions,
 };
 use crate::user_types::arrow_layout_type;
 use redoubt_analyze::query::Expr;
@@ -293,7 +293,8 @@ fn row_executor_input_cost(plan: &Plan, node: NodeId) -> f64 {
     own + children(kind).into_iter().map(|child| row_executor_input_cost(plan, child)).sum::<f64>()
 }
 
-/// Whether a subtree takes rows from the row executor, or reads columns of a type that has no vectorised kernels.
+/// Whether a subtree takes rows from the row executor, calls set-returning functions, or reads columns of a type that
+/// lacks vectorised kernels.
 fn needs_row_processing(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     if let NodeKind::SeqScan(SeqScan { scan, .. }) = kind
@@ -303,6 +304,7 @@ fn needs_row_processing(plan: &Plan, node: NodeId) -> bool {
         return types.any(|type_oid| lacks_vector_kernels(arrow_layout_type(&plan.base_types, type_oid)));
     }
     is_supplied_by_row_executor(kind)
+        || matches!(kind, NodeKind::ProjectSet(_))
         || children(kind).into_iter().any(|child| needs_row_processing(plan, child))
 }
 
@@ -412,7 +414,7 @@ fn unspillable_bytes(plan: &Plan, node: NodeId) -> f64 {
             let all = 2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_OVERHEAD_BYTES;
             all * (LARGEST_TO_MEAN_PARTITION_RATIO / window.estimated_partitions).min(1.0)
         }
-        NodeKind::Aggregate(aggregation) if depends_on_order(plan, node, aggregation) => {
+        NodeKind::Aggregate(aggregation) if uses_transition_functions(plan, node, aggregation) => {
             let sorting = aggregation.calls.iter().filter(|call| !sort_keys(call).is_empty()).count();
             let growing = aggregation
                 .calls

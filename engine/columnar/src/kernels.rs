@@ -4,7 +4,9 @@
 use crate::evaluate::Column;
 use crate::repr::{ArrowRepr, repeat_value, widen_to_int64};
 use crate::time_kernels::DAY_US;
-use crate::{integer_kernels, numeric_kernels, steps, text_kernels, time_kernels};
+use crate::{
+    array_kernels, integer_kernels, jsonb_kernels, numeric_kernels, steps, text_kernels, time_kernels,
+};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum as ArrowDatum, Float64Array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp;
@@ -87,6 +89,8 @@ pub(crate) fn call_function(proc_oid: Oid, operands: &[Column], rows: usize) -> 
             .transpose()?,
         _ => numeric_kernels::try_call_kernel(proc_oid, operands, rows)
             .or_else(|| text_kernels::call_function(proc_oid, operands))
+            .or_else(|| jsonb_kernels::call_function(proc_oid, operands))
+            .or_else(|| array_kernels::call_function(proc_oid, operands))
             .or_else(|| time_kernels::call_function(proc_oid, operands))
             .or_else(|| integer_kernels::call_function(proc_oid, operands)),
     })

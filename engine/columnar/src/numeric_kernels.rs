@@ -1,8 +1,8 @@
 //! Vectorised arithmetic and comparisons for `numeric`.
 //!
 //! Sums, differences and products of scaled integers are exact, and get the scales that PostgreSQL gives them. A batch
-//! with a single scale is computed in 64 bits, any other in 128. The scale of a quotient depends on the operands'
-//! digits, so division uses the scalar function.
+//! with a single scale is computed in 64 bits, any other in 128. So are quotients, whose scales depend on the
+//! operands' digits.
 
 use crate::decimal::{self, ScaledInt};
 use crate::evaluate::Column;
@@ -10,12 +10,14 @@ use crate::kernels::{comparison_for_function, satisfies};
 use crate::repr::{ArrowRepr, widen_to_int64};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray};
 use arrow::buffer::NullBuffer;
+use redoubt_functions::numeric::power_of_ten;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
 const NUMERIC_ADD_OID: Oid = 1724;
 const NUMERIC_SUB_OID: Oid = 1725;
 const NUMERIC_MUL_OID: Oid = 1726;
+const NUMERIC_DIV_OID: Oid = 1727;
 
 #[derive(Clone, Copy)]
 enum Operand<'a> {
@@ -26,9 +28,7 @@ enum Operand<'a> {
 impl<'a> Operand<'a> {
     fn from_column(column: &'a Column) -> Option<Operand<'a>> {
         match column {
-            Column::Constant(datum @ Datum::Numeric(_)) => {
-                decimal::scaled_int_from_datum(datum).map(Operand::Constant)
-            }
+            Column::Constant(Datum::Numeric(number)) => number.to_scaled_integer().map(Operand::Constant),
             Column::PerRow(ArrowRepr::Numeric, array) => Some(Operand::PerRow(array.as_binary_view())),
             _ => None,
         }
@@ -50,7 +50,9 @@ impl<'a> Operand<'a> {
     /// Returns the scale shared by all of the operand's values, if there is one and the values fit in 64 bits.
     fn common_scale(self) -> Option<u32> {
         match self {
-            Operand::Constant((units, scale)) => i64::try_from(units).ok().map(|_| scale),
+            Operand::Constant((units, scale)) => {
+                (i64::try_from(units).is_ok() && scale <= decimal::MAX_INLINE_SCALE).then_some(scale)
+            }
             Operand::PerRow(array) => decimal::common_scale(array),
         }
     }
@@ -69,7 +71,7 @@ pub(crate) fn try_call_kernel(proc_oid: Oid, operands: &[Column], rows: usize) -
             );
             return Some(Column::PerRow(ArrowRepr::Numeric, Arc::new(numbers)));
         }
-        (1718..=NUMERIC_MUL_OID, [left, right]) => {
+        (1718..=NUMERIC_DIV_OID, [left, right]) => {
             (Operand::from_column(left)?, Operand::from_column(right)?)
         }
         _ => return None,
@@ -84,7 +86,9 @@ pub(crate) fn try_call_kernel(proc_oid: Oid, operands: &[Column], rows: usize) -
         }
         return Some(Column::PerRow(ArrowRepr::Bool, Arc::new(BooleanArray::new(truths.into(), nulls))));
     }
-    if let Some(numbers) = arithmetic_i64(proc_oid, left, right, nulls.clone()) {
+    if proc_oid != NUMERIC_DIV_OID
+        && let Some(numbers) = arithmetic_i64(proc_oid, left, right, nulls.clone())
+    {
         return Some(Column::PerRow(ArrowRepr::Numeric, numbers));
     }
     let mut numbers = BinaryViewBuilder::with_capacity(rows);
@@ -93,7 +97,8 @@ pub(crate) fn try_call_kernel(proc_oid: Oid, operands: &[Column], rows: usize) -
             true => decimal::push_scaled_int(
                 &mut numbers,
                 arithmetic_i128(proc_oid, left.get(row)?, right.get(row)?)?,
-            ),
+            )
+            .ok()?,
             false => numbers.append_null(),
         }
     }
@@ -101,6 +106,9 @@ pub(crate) fn try_call_kernel(proc_oid: Oid, operands: &[Column], rows: usize) -
 }
 
 fn arithmetic_i128(proc_oid: Oid, left: ScaledInt, right: ScaledInt) -> Option<ScaledInt> {
+    if proc_oid == NUMERIC_DIV_OID {
+        return decimal::divide(left, right);
+    }
     if proc_oid == NUMERIC_MUL_OID {
         return Some((left.0.checked_mul(right.0)?, left.1 + right.1));
     }
@@ -176,7 +184,7 @@ pub(crate) fn align_scales(left: ScaledInt, right: ScaledInt) -> Option<(i128, i
     let scale = left.1.max(right.1);
     let raise = |(units, from): ScaledInt| match scale - from {
         0 => Some(units),
-        by => units.checked_mul(10i128.checked_pow(by)?),
+        by => units.checked_mul(power_of_ten(by)?),
     };
     Some((raise(left)?, raise(right)?, scale))
 }
@@ -187,7 +195,7 @@ mod tests {
     use crate::repr::{ColumnBuilder, ColumnReader};
     use redoubt_functions::{CallContext, PlainEnv, find_builtin_by_prosrc, io, types};
 
-    const TESTED_FUNCTIONS: [(Oid, &str); 9] = [
+    const TESTED_FUNCTIONS: [(Oid, &str); 10] = [
         (1718, "numeric_eq"),
         (1719, "numeric_ne"),
         (1720, "numeric_gt"),
@@ -197,6 +205,7 @@ mod tests {
         (1724, "numeric_add"),
         (1725, "numeric_sub"),
         (1726, "numeric_mul"),
+        (1727, "numeric_div"),
     ];
 
     fn parse_numeric(text: &str) -> Datum {
@@ -223,6 +232,8 @@ mod tests {
             "-92233720368547758.08",
             "-99999999999999999999.5",
             "0.000000000000000001",
+            "0.0000000000000000000007",
+            "-1234.567890123456789012345678",
         ];
         let env = PlainEnv::default();
         for (oid, name) in TESTED_FUNCTIONS {
@@ -230,7 +241,7 @@ mod tests {
             for (left, right) in
                 texts.iter().flat_map(|left| texts.map(|right| (parse_numeric(left), parse_numeric(right))))
             {
-                let expect = function(&CallContext::new(&env), &[left.clone(), right.clone()]).unwrap();
+                let expect = function(&CallContext::new(&env), &[left.clone(), right.clone()]).ok();
                 for operands in [
                     [single_value_column(&left), single_value_column(&right)],
                     [Column::Constant(left.clone()), single_value_column(&right)],
@@ -240,7 +251,7 @@ mod tests {
                     let Some(Column::PerRow(repr, array)) = try_call_kernel(oid, &operands, 1) else {
                         continue;
                     };
-                    let got = ColumnReader::new(repr, &array).get(0).unwrap();
+                    let got = ColumnReader::new(repr, &array).get(0).ok();
                     assert_eq!(format!("{got:?}"), format!("{expect:?}"), "{name} of {left:?} and {right:?}");
                 }
             }
@@ -259,7 +270,7 @@ mod tests {
         assert!(got("21168.23", "0.04").is_some());
         assert!(got("NaN", "1").is_none());
         assert!(got("Infinity", "1").is_none());
-        assert!(got("1e30", "1").is_none());
+        assert!(got("1e40", "1").is_none());
         assert!(got("99999999999999999999.5", "99999999999999999999.5").is_none(), "128 bits are too few");
         let null = try_call_kernel(
             1724,

@@ -3,6 +3,7 @@
 use redoubt_access::value::{ValueReader, encode};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
+use redoubt_functions::key::leading_u64;
 
 #[derive(Default)]
 pub(crate) struct OrderedAggregateInput {
@@ -13,15 +14,15 @@ pub(crate) struct OrderedAggregateInput {
 
 struct BufferedRow {
     group: usize,
-    /// The first eight bytes of the keys, which decide most comparisons.
-    key_prefix: u64,
+    /// The first bytes of the keys, which decide most comparisons. They hold the whole key of an ordinary `numeric`.
+    key_prefix: [u64; 2],
     keys_offset: usize,
     args_offset: usize,
 }
 
 impl OrderedAggregateInput {
     pub(crate) fn push(&mut self, group: usize, keys: &[u8], args: &[Datum]) -> PgResult<()> {
-        let key_prefix = u64::from_be_bytes(std::array::from_fn(|at| keys.get(at).copied().unwrap_or(0)));
+        let key_prefix = [leading_u64(keys), leading_u64(keys.get(8..).unwrap_or_default())];
         let keys_offset = self.bytes.len();
         self.rows.push(BufferedRow { group, key_prefix, keys_offset, args_offset: keys_offset + keys.len() });
         self.bytes.extend(keys);
@@ -36,9 +37,16 @@ impl OrderedAggregateInput {
 
     /// Sorts the rows for [`OrderedAggregateInput::pop`]: by group, then by keys, with ties in arrival order.
     pub(crate) fn sort(&mut self) {
-        let keys = |row: &BufferedRow| (&self.bytes[row.keys_offset..row.args_offset], row.keys_offset);
+        let prefix = |row: &BufferedRow| {
+            (row.group, u128::from(row.key_prefix[0]) << 64 | u128::from(row.key_prefix[1]))
+        };
+        let rest = |row: &BufferedRow| {
+            self.bytes
+                .get(row.keys_offset + size_of_val(&row.key_prefix)..row.args_offset)
+                .filter(|rest| !rest.is_empty())
+        };
         self.rows.sort_unstable_by(|a, b| {
-            (b.group, b.key_prefix).cmp(&(a.group, a.key_prefix)).then_with(|| keys(b).cmp(&keys(a)))
+            prefix(b).cmp(&prefix(a)).then_with(|| (rest(b), b.keys_offset).cmp(&(rest(a), a.keys_offset)))
         });
     }
 
@@ -46,6 +54,6 @@ impl OrderedAggregateInput {
     pub(crate) fn pop(&mut self, group: usize, args: &mut [Datum]) -> PgResult<bool> {
         let Some(row) = self.rows.pop_if(|row| row.group == group) else { return Ok(false) };
         let mut values = ValueReader::new(&self.bytes[row.args_offset..]);
-        args.iter_mut().try_for_each(|arg| values.read().map(|value| *arg = value)).map(|()| true)
+        args.iter_mut().try_for_each(|arg| values.read_into(arg)).map(|()| true)
     }
 }

@@ -410,20 +410,15 @@ fn encode_keys(
     let array = column.into_array(repr, rows)?;
     let reader = ColumnReader::new(repr, &array);
     let mut builder = LargeBinaryBuilder::with_capacity(rows, rows * 12);
-    let mut bytes = Vec::new();
+    let (mut value, mut bytes) = (Datum::Null, Vec::new());
     for row in 0..rows {
         if keep_null && array.is_null(row) {
             builder.append_null();
             continue;
         }
         bytes.clear();
-        key::encode(
-            order.type_oid,
-            &order.to_sort_key_form(&reader.get(row)?),
-            descending,
-            nulls_first,
-            &mut bytes,
-        )?;
+        reader.read_into(row, &mut value)?;
+        key::encode(order.type_oid, &order.to_sort_key_form(&value), descending, nulls_first, &mut bytes)?;
         builder.append_value(&bytes);
     }
     Ok(Arc::new(builder.finish()))

@@ -3,7 +3,7 @@
 //! SQL types are tracked by the plan; an array's Arrow type describes only its physical layout. Types on which Arrow
 //! and PostgreSQL agree use Arrow's layout. A date or timestamp is the integer that PostgreSQL stores, and `numeric` is
 //! described in `decimal`. Everything else (`interval`, ...) uses the heap encoding, and is decoded whenever it is
-//! used.
+//! used. A `jsonb` is validated only once, when it enters an array.
 
 use crate::decimal;
 use crate::user_types::{decode_enum, encode_enum};
@@ -11,7 +11,7 @@ use arrow::array::*;
 use arrow::datatypes::{DataType, Int16Type, Int32Type};
 use redoubt_access::value::{self, ValueReader};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Oid, TypeInfo, builtin_type, types};
+use redoubt_functions::{Datum, JsonbValue, Oid, TypeInfo, builtin_type, types};
 use std::sync::Arc;
 
 /// The physical layout of a column in Arrow.
@@ -116,14 +116,14 @@ impl ArrowRepr {
     }
 }
 
-/// Whether a type has an Arrow layout but no vectorised kernels, so that every call has to decode each row's value.
+/// Whether a type has an Arrow layout but few or no vectorised kernels, so that most calls have to decode each row's value.
 pub(crate) fn lacks_vector_kernels(type_oid: Oid) -> bool {
     use types::*;
     let is_array = |info: &TypeInfo| {
         info.category == 'A' && builtin_type(info.elem).is_some_and(|elem| elem.array_type == type_oid)
     };
     matches!(type_oid, JSON | JSONB | JSONPATH | INET | CIDR | MACADDR | MACADDR8 | BIT | VARBIT | PG_LSN)
-        || matches!(type_oid, POINT | LSEG | PATH | BOX | POLYGON | LINE | CIRCLE)
+        || matches!(type_oid, POINT | LSEG | PATH | BOX | POLYGON | LINE | CIRCLE | TSVECTOR | TSQUERY)
         || builtin_type(type_oid).is_some_and(|info| {
             matches!(info.typtype, 'r' | 'm') || is_array(info) && ArrowRepr::for_type(info.elem).is_some()
         })
@@ -140,7 +140,7 @@ pub(crate) enum ColumnBuilder {
     Oid(UInt32Builder),
     Uuid(FixedSizeBinaryBuilder),
     Text(StringViewBuilder),
-    Numeric(BinaryViewBuilder, Vec<u8>),
+    Numeric(BinaryViewBuilder),
     Bytea(LargeBinaryBuilder),
     Encoded(LargeBinaryBuilder, Vec<u8>),
 }
@@ -159,7 +159,7 @@ impl ColumnBuilder {
             ArrowRepr::Oid => ColumnBuilder::Oid(UInt32Builder::with_capacity(rows)),
             ArrowRepr::Uuid => ColumnBuilder::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
             ArrowRepr::Text => ColumnBuilder::Text(StringViewBuilder::with_capacity(rows)),
-            ArrowRepr::Numeric => ColumnBuilder::Numeric(BinaryViewBuilder::with_capacity(rows), Vec::new()),
+            ArrowRepr::Numeric => ColumnBuilder::Numeric(BinaryViewBuilder::with_capacity(rows)),
             ArrowRepr::Bytea => ColumnBuilder::Bytea(LargeBinaryBuilder::with_capacity(rows, rows * 8)),
             ArrowRepr::Encoded => {
                 ColumnBuilder::Encoded(LargeBinaryBuilder::with_capacity(rows, rows * 8), Vec::new())
@@ -190,11 +190,7 @@ impl ColumnBuilder {
             }
             (ColumnBuilder::Text(to), Datum::Text(value)) => to.append_value(value),
             (ColumnBuilder::Bytea(to), Datum::Bytea(value)) => to.append_value(value),
-            (ColumnBuilder::Numeric(to, scratch), Datum::Numeric(_)) => {
-                scratch.clear();
-                value::encode(datum, scratch)?;
-                decimal::push_heap_encoded(to, scratch);
-            }
+            (ColumnBuilder::Numeric(to), number) => decimal::push_datum(to, number)?,
             (ColumnBuilder::Encoded(to, scratch), datum) => {
                 scratch.clear();
                 value::encode(datum, scratch)?;
@@ -216,7 +212,7 @@ impl ColumnBuilder {
             ColumnBuilder::Oid(to) => to.append_null(),
             ColumnBuilder::Uuid(to) => to.append_null(),
             ColumnBuilder::Text(to) => to.append_null(),
-            ColumnBuilder::Numeric(to, _) => to.append_null(),
+            ColumnBuilder::Numeric(to) => to.append_null(),
             ColumnBuilder::Bytea(to) | ColumnBuilder::Encoded(to, _) => to.append_null(),
         }
     }
@@ -229,9 +225,13 @@ impl ColumnBuilder {
     pub(crate) fn push_heap_encoded(&mut self, values: &mut ValueReader<'_>) -> PgResult<()> {
         match self {
             ColumnBuilder::Text(to) => to.append_option(values.read_text()?),
-            ColumnBuilder::Encoded(to, _) => to.append_option(values.next_non_null_bytes()?),
-            ColumnBuilder::Numeric(to, _) => match values.next_non_null_bytes()? {
-                Some(stored) => decimal::push_heap_encoded(to, stored),
+            ColumnBuilder::Encoded(to, _) => {
+                let stored = values.next_non_null_bytes()?;
+                stored.and_then(value::stored_jsonb).map_or(Ok(()), value::check_jsonb)?;
+                to.append_option(stored);
+            }
+            ColumnBuilder::Numeric(to) => match values.next_non_null_bytes()? {
+                Some(stored) => decimal::push_heap_encoded(to, stored)?,
                 None => to.append_null(),
             },
             _ => self.push(&values.read()?)?,
@@ -250,7 +250,7 @@ impl ColumnBuilder {
             ColumnBuilder::Oid(mut to) => Arc::new(to.finish()),
             ColumnBuilder::Uuid(mut to) => Arc::new(to.finish()),
             ColumnBuilder::Text(mut to) => Arc::new(to.finish()),
-            ColumnBuilder::Numeric(mut to, _) => Arc::new(to.finish()),
+            ColumnBuilder::Numeric(mut to) => Arc::new(to.finish()),
             ColumnBuilder::Bytea(mut to) | ColumnBuilder::Encoded(mut to, _) => Arc::new(to.finish()),
         }
     }
@@ -308,6 +308,13 @@ impl<'a> ColumnReader<'a> {
     /// `XX001` if a heap-encoded value is corrupt.
     #[inline]
     pub(crate) fn get(&self, row: usize) -> PgResult<Datum> {
+        let mut value = Datum::Null;
+        self.read_into(row, &mut value).map(|()| value)
+    }
+
+    /// Like [`ColumnReader::get`], but overwrites `to`, whose memory can often be used again.
+    #[inline]
+    pub(crate) fn read_into(&self, row: usize, to: &mut Datum) -> PgResult<()> {
         macro_rules! read {
             ($array:expr, $value:ident => $made:expr) => {
                 if $array.is_null(row) {
@@ -318,7 +325,7 @@ impl<'a> ColumnReader<'a> {
                 }
             };
         }
-        Ok(match self {
+        let value = match self {
             ColumnReader::Bool(array) => read!(array, value => Datum::Bool(value)),
             ColumnReader::Int2(array) => read!(array, value => Datum::Int2(value)),
             ColumnReader::Int4(array) => read!(array, value => Datum::Int4(value)),
@@ -335,10 +342,15 @@ impl<'a> ColumnReader<'a> {
             }),
             ColumnReader::Text(array) => read!(array, value => Datum::text(value)),
             ColumnReader::Numeric(array) if array.is_null(row) => Datum::Null,
-            ColumnReader::Numeric(array) => decimal::datum_at(array, row)?,
+            ColumnReader::Numeric(array) => return decimal::read_into(array, row, to),
             ColumnReader::Bytea(array) => read!(array, value => Datum::Bytea(value.into())),
-            ColumnReader::Encoded(array) => read!(array, value => ValueReader::new(value).read()?),
-        })
+            ColumnReader::Encoded(array) => read!(array, stored => match value::stored_jsonb(stored) {
+                Some(bytes) => Datum::Jsonb(JsonbValue::from_valid_bytes(bytes)?),
+                None => return ValueReader::new(stored).read_into(to),
+            }),
+        };
+        to.set(value);
+        Ok(())
     }
 }
 

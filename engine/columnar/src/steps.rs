@@ -2,8 +2,8 @@
 //! function, or with that function, row by row.
 
 use crate::evaluate::{Column, EvalContext, ProgramPlanInfo};
-use crate::kernels;
 use crate::repr::{ArrowRepr, ColumnBuilder, ColumnReader};
+use crate::{array_kernels, kernels};
 use redoubt_analyze::equal::datums_identical;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ElementSet, compare_with_elements, eval_subscript, make_array};
@@ -136,6 +136,12 @@ pub(crate) fn compute_step(
                 make_array(elements, element_type, multidim)
             })
         }
+        Step::Subscript(ref op)
+            if let ([(None, Some(_))], false) = (&op.indexes[..], op.slice)
+                && let Some(elements) = array_kernels::subscript(operands, result_repr(op.result_type)?) =>
+        {
+            Ok(elements)
+        }
         Step::Subscript(ref op) => {
             let (read, _) = input_output_slots(&eval_context.program_metadata, step);
             let place = |slot| read.iter().position(|own| *own == slot).expect("it is an operand");
@@ -186,12 +192,10 @@ fn compute_array_op(
     operands: &[Column],
     rows: usize,
 ) -> PgResult<Column> {
-    if let Some(column) = kernels::scalar_array_op(
-        eval_context.program_metadata.call_sites[op.site.0 as usize].proc_oid,
-        op.any,
-        operands,
-        rows,
-    )? {
+    let proc_oid = eval_context.program_metadata.call_sites[op.site.0 as usize].proc_oid;
+    if let Some(column) = kernels::scalar_array_op(proc_oid, op.any, operands, rows)?
+        .or_else(|| op.any.then(|| array_kernels::equals_any(proc_oid, operands))?)
+    {
         return Ok(column);
     }
     let set = match (op.hashed, &operands[1]) {
@@ -217,24 +221,43 @@ pub(crate) fn compute_row_by_row(
     rows: usize,
     mut compute: impl FnMut(&[Datum]) -> PgResult<Datum>,
 ) -> PgResult<Column> {
-    let (mut values, mut readers) = (vec![Datum::Null; operands.len()], Vec::new());
-    for (at, operand) in operands.iter().enumerate() {
-        match operand {
-            Column::Constant(datum) => values[at] = datum.clone(),
-            Column::PerRow(repr, array) => readers.push((at, ColumnReader::new(*repr, array))),
-        }
-    }
-    if readers.is_empty() {
-        return compute(&values).map(Column::Constant);
+    let mut reader = RowReader::new(operands);
+    if reader.columns.is_empty() {
+        return compute(&reader.values).map(Column::Constant);
     }
     let mut builder = ColumnBuilder::new(repr, rows);
     for row in 0..rows {
-        for (at, reader) in &readers {
-            values[*at] = reader.get(row)?;
-        }
-        builder.push(&compute(&values)?)?;
+        builder.push(&compute(reader.read(row)?)?)?;
     }
     Ok(Column::PerRow(repr, builder.finish()))
+}
+
+/// Reads the operands of a step, a row at a time.
+pub(crate) struct RowReader<'a> {
+    values: Vec<Datum>,
+    /// The operands that are not constants, each with its index in `values`.
+    columns: Vec<(usize, ColumnReader<'a>)>,
+}
+
+impl<'a> RowReader<'a> {
+    pub(crate) fn new(operands: &'a [Column]) -> Self {
+        let (mut values, mut columns) = (vec![Datum::Null; operands.len()], Vec::new());
+        for (at, operand) in operands.iter().enumerate() {
+            match operand {
+                Column::Constant(datum) => values[at] = datum.clone(),
+                Column::PerRow(repr, array) => columns.push((at, ColumnReader::new(*repr, array))),
+            }
+        }
+        RowReader { values, columns }
+    }
+
+    #[inline]
+    pub(crate) fn read(&mut self, row: usize) -> PgResult<&[Datum]> {
+        for (at, column) in &self.columns {
+            column.read_into(row, &mut self.values[*at])?;
+        }
+        Ok(&self.values)
+    }
 }
 
 impl EvalContext {
@@ -244,6 +267,7 @@ impl EvalContext {
             collation: site.collation,
             arg_types: &site.arg_types,
             result_type: site.result_type,
+            result_desc: site.result_desc.as_ref(),
             is_variadic_call: site.variadic,
             ..CallContext::new(&self.env)
         }

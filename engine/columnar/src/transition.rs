@@ -1,8 +1,8 @@
 //! Aggregates computed with the row executor's transition and final functions.
 //!
-//! Rows are aggregated in arrival order, so these plans read their tables in a single partition, and order-dependent
-//! results (float sums, `array_agg`) match the row executor's. The states cannot be serialised, so they can be neither
-//! merged nor spilled. Instead, the input rows of groups that do not fit in memory are spilled.
+//! Rows are aggregated in arrival order. If the result may depend on that (float sums, `array_agg`), the plan reads its
+//! tables in a single partition, so that it matches the row executor's. The states cannot be serialised, so they can be
+//! neither merged nor spilled. Instead, the input rows of groups that do not fit in memory are spilled.
 
 mod moving;
 
@@ -133,12 +133,13 @@ impl TransitionAccumulator {
         let keeps_rows = has_growing_state(call);
         let kept_bytes = |arg: &Datum| size_of::<Datum>() + arg.payload_bytes();
         let order = sort_keys(call);
+        let mut key_values = vec![Datum::Null; order.len()];
         for (row, &group) in groups.iter().enumerate() {
             if !passes_filter(filter, row) {
                 continue;
             }
             for (arg, reader) in args[1..].iter_mut().zip(&readers) {
-                *arg = reader.get(row)?;
+                reader.read_into(row, arg)?;
             }
             if call.strict && args[1..].iter().any(Datum::is_null) {
                 continue;
@@ -157,12 +158,12 @@ impl TransitionAccumulator {
             }
             if !order.is_empty() {
                 scratch.clear();
-                for (by, reader) in order.iter().zip(&readers[count..]) {
-                    let (order, value) =
-                        (ValueOrder { type_oid: by.type_oid, collator: by.collator }, reader.get(row)?);
+                for ((by, reader), value) in order.iter().zip(&readers[count..]).zip(&mut key_values) {
+                    reader.read_into(row, value)?;
+                    let order = ValueOrder { type_oid: by.type_oid, collator: by.collator };
                     key::encode(
                         by.type_oid,
-                        &order.to_sort_key_form(&value),
+                        &order.to_sort_key_form(value),
                         by.descending,
                         by.nulls_first,
                         &mut scratch,

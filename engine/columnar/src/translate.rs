@@ -10,12 +10,13 @@ mod join;
 mod layout;
 mod order;
 mod session_values;
+mod set_returning;
 mod sort;
 mod subqueries;
 mod supplied;
 mod window;
 
-pub(crate) use group::depends_on_order;
+pub(crate) use group::uses_transition_functions;
 pub(crate) use sort::cannot_fail_after_first_row;
 pub(crate) use subqueries::is_uncorrelated;
 pub(crate) use supplied::is_supplied_by_row_executor;
@@ -165,6 +166,7 @@ impl<'a> Translator<'a> {
             kind if is_supplied_by_row_executor(kind) => self.translate_row_executor_input(id)?,
             NodeKind::HashJoin(join) => self.translate_hash_join(id, join)?,
             NodeKind::NestedLoop(join) => self.translate_nested_loop(id, join)?,
+            NodeKind::ProjectSet(node) => self.translate_project_set(id, node)?,
             NodeKind::Aggregate(aggregation) => self.translate_aggregate(id, aggregation)?,
             NodeKind::Unique { child, keys } | NodeKind::Group { child, keys } => {
                 self.translate_unique(*child, keys)?
@@ -299,8 +301,8 @@ impl<'a> Translator<'a> {
         input: TranslatedNode,
     ) -> TranslateResult<TranslatedNode> {
         let (work, wanted) = (self.filter_and_projection_ops(node, Vec::new())?, self.live_columns(node));
-        // A nested loop can return many batches without reading any. The program node above it checks for interrupts.
-        let needs_check = matches!(node.kind, NodeKind::NestedLoop(_));
+        // These nodes can return many batches without reading any. The program node above them checks for interrupts.
+        let needs_check = matches!(node.kind, NodeKind::NestedLoop(_) | NodeKind::ProjectSet(_));
         if work.is_empty()
             && !needs_check
             && input.columns.iter().copied().eq(wanted.iter().copied().map(Some))
@@ -372,7 +374,6 @@ fn has_row_executor_input(plan: &Plan, root: NodeId) -> bool {
 /// Returns the description of an untranslatable node for the error message.
 fn describe_node(kind: &NodeKind) -> &'static str {
     match kind {
-        NodeKind::ProjectSet(_) => "set-returning functions",
         NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_) => "an index scan",
         NodeKind::BitmapIndexScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => "an index scan",
         NodeKind::WorkTableScan(_) | NodeKind::RecursiveUnion(_) => "recursive WITH queries",

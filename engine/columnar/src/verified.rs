@@ -4,7 +4,8 @@
 //! only on their arguments (and on settings, which are copied). PostgreSQL declares such functions with `provolatile` =
 //! `i`.
 
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, sql_json};
+use redoubt_plan::program::CallSite;
 
 /// The OIDs, ascending, of immutable built-in functions in language `internal` that are implemented in
 /// `redoubt_functions`, and whose argument and result types are all polymorphic or have an Arrow layout.
@@ -108,6 +109,36 @@ const TEXT_OUTPUT_FUNCTION_OIDS: &[Oid] = &[
     384, 395, 3058, 3059, 3153, 3154, 3176, 3198, 3199, 3200, 3201, 3271, 3272, 3273, 3274, 3539, 3540, 3787,
 ];
 
+/// The immutable functions of `tsvector` and `tsquery` that need no text search configuration.
+#[rustfmt::skip]
+const TEXT_SEARCH_FUNCTION_OIDS: &[Oid] = &[
+    3319, 3320, 3321, 3323, 3326, 3327, 3616, 3617, 3618, 3619, 3620, 3621, 3622, 3623, 3624, 3625, 3634, 3635,
+    3662, 3663, 3664, 3665, 3666, 3667, 3668, 3669, 3670, 3671, 3672, 3691, 3692, 3703, 3704, 3705, 3706, 3707,
+    3708, 3709, 3710, 3711, 5003, 5004,
+];
+
+/// The names of the built-in set-returning functions that depend only on their arguments and on `TimeZone`.
+const SET_RETURNING_FUNCTIONS: [&str; 18] = [
+    "generate_series",
+    "generate_subscripts",
+    "json_array_elements",
+    "json_array_elements_text",
+    "json_each",
+    "json_each_text",
+    "json_object_keys",
+    "jsonb_array_elements",
+    "jsonb_array_elements_text",
+    "jsonb_each",
+    "jsonb_each_text",
+    "jsonb_object_keys",
+    "jsonb_path_query",
+    "regexp_matches",
+    "regexp_split_to_table",
+    "string_to_table",
+    sql_json::TABLE_FN_NAME,
+    "unnest",
+];
+
 /// The enum comparison functions, which depend only on their arguments.
 pub(crate) const ENUM_COMPARISON_OIDS: &[Oid] = &[3508, 3509, 3510, 3511, 3512, 3513];
 
@@ -123,10 +154,16 @@ pub(crate) fn can_run_without_session(proc_oid: Oid) -> bool {
         IMMUTABLE_FUNCTION_OIDS,
         SETTINGS_DEPENDENT_FUNCTION_OIDS,
         TEXT_OUTPUT_FUNCTION_OIDS,
+        TEXT_SEARCH_FUNCTION_OIDS,
         ENUM_COMPARISON_OIDS,
     ]
     .iter()
     .any(|list| list.binary_search(&proc_oid).is_ok())
+}
+
+/// Whether a set-returning function may run outside a session.
+pub(crate) fn is_verified_set_returning_function(site: &CallSite) -> bool {
+    redoubt_version::is_built_in(site.proc_oid) && SET_RETURNING_FUNCTIONS.contains(&&*site.name)
 }
 
 #[cfg(test)]
@@ -153,6 +190,7 @@ mod tests {
             IMMUTABLE_FUNCTION_OIDS.is_sorted()
                 && SETTINGS_DEPENDENT_FUNCTION_OIDS.is_sorted()
                 && TEXT_OUTPUT_FUNCTION_OIDS.is_sorted()
+                && TEXT_SEARCH_FUNCTION_OIDS.is_sorted()
         );
         // int4pl, random, nextval.
         assert!(

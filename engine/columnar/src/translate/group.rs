@@ -1,6 +1,7 @@
 //! Translation of grouping and aggregates.
 
 use super::layout::type_name;
+use super::order::has_one_result;
 use super::sort::SortColumn;
 use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, untranslatable};
 use crate::aggregate::{AggregateKind, PgAggregate};
@@ -56,14 +57,18 @@ pub(super) fn aggregate_kind(plan: &Plan, node: NodeId, at: usize, call: &AggCal
     AggregateKind::for_call(call, proc_oid(call), arg, node, at)
 }
 
+/// Whether an aggregation has a call that needs the row executor's transition functions.
+pub(crate) fn uses_transition_functions(plan: &Plan, node: NodeId, aggregation: &Aggregation) -> bool {
+    let mut calls = aggregation.calls.iter().enumerate();
+    calls.any(|(at, call)| matches!(aggregate_kind(plan, node, at, call), AggregateKind::Call(..)))
+}
+
 /// Whether the result of an aggregation may depend on the order of its input.
-pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregation) -> bool {
+pub(super) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregation) -> bool {
     !aggregation.keys.iter().all(|key| has_bytewise_equality(plan, key))
-        || aggregation
-            .calls
-            .iter()
-            .enumerate()
-            .any(|(at, call)| matches!(aggregate_kind(plan, node, at, call), AggregateKind::Call(..)))
+        || aggregation.calls.iter().enumerate().any(|(at, call)| {
+            matches!(aggregate_kind(plan, node, at, call), AggregateKind::Call(..)) && !has_one_result(call)
+        })
 }
 
 /// Whether an aggregate call's result is independent of input order, except for which of several equal values it
@@ -422,6 +427,10 @@ impl Translator<'_> {
         };
         let (kind, mut args) =
             (aggregate_kind(self.plan, id, at, call), self.check_aggregate_arguments(call)?);
+        if matches!(kind, AggregateKind::Call(..)) {
+            // Readers do not have the plan that the call refers to.
+            self.reader_set = None;
+        }
         for key in sort_keys(call).iter().filter(|_| matches!(kind, AggregateKind::Call(..))) {
             let SortColumn { slot, order, .. } = SortColumn::from_sort_key(key)?;
             self.base_type_layout(order.type_oid)?;

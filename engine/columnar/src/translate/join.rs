@@ -119,7 +119,7 @@ impl Translator<'_> {
     }
 
     /// Returns the value slots that a plan node's own filter and projection read, and those that its parents need.
-    fn needed_slots(&self, id: NodeId) -> SlotSet {
+    pub(super) fn needed_slots(&self, id: NodeId) -> SlotSet {
         let node = self.plan_node(id);
         let mut reads = node.live_slots.iter().copied().collect();
         for program in node.filter.iter().map(|filter| &filter.program).chain([&node.projection_program]) {
@@ -134,7 +134,10 @@ impl Translator<'_> {
         join: &NestedLoop,
     ) -> TranslateResult<TranslatedNode> {
         if !join.params.is_empty() {
-            return untranslatable("a nested loop whose inner side depends on the outer row");
+            return match &self.plan_node(join.inner).kind {
+                NodeKind::FunctionScan(scan) => self.translate_lateral_function(id, join, scan),
+                _ => untranslatable("a nested loop whose inner side depends on the outer row"),
+            };
         }
         if self.preserves_order && is_sorted(self.plan, join.outer) {
             return untranslatable("a nested loop that has to keep its rows sorted");

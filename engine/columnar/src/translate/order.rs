@@ -3,7 +3,10 @@
 //! it only when read in a single partition.
 
 use super::group::{self, depends_on_order};
-use redoubt_plan::aggregate::AggStrategy;
+use crate::repr::ArrowRepr;
+use redoubt_analyze::query::Expr;
+use redoubt_functions::types;
+use redoubt_plan::aggregate::{AggCall, AggStrategy};
 use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
@@ -40,6 +43,7 @@ fn order_determining_node(plan: &Plan, id: NodeId) -> &NodeKind {
         NodeKind::Aggregate(groups) if groups.strategy == AggStrategy::Sorted => groups.child,
         NodeKind::Window(window) => window.child,
         NodeKind::Limit(limit) => limit.child,
+        NodeKind::ProjectSet(node) => node.child,
         kind => return kind,
     };
     order_determining_node(plan, child)
@@ -62,6 +66,29 @@ fn result_depends_on_row_order(plan: &Plan, root: NodeId) -> bool {
     here || redoubt_plan::children(&node.kind)
         .into_iter()
         .any(|child| result_depends_on_row_order(plan, child))
+}
+
+/// Whether an aggregate call gives the very same result for every order of its rows.
+pub(super) fn has_one_result(call: &AggCall) -> bool {
+    let Expr::Aggregate(aggregate) = &call.expr else { return false };
+    let [arg] = &aggregate.args[aggregate.direct_args..] else { return false };
+    let (ty, repr) = (arg.ty(), ArrowRepr::for_type(arg.ty().type_oid));
+    let are_equal_values_identical = match ty.type_oid {
+        types::NUMERIC | types::BPCHAR => ty.typmod >= 0,
+        _ => repr.is_some_and(ArrowRepr::is_natively_comparable),
+    };
+    let is_exact = repr.is_some_and(|repr| repr.is_integer() || repr == ArrowRepr::Numeric);
+    match &*aggregate.name {
+        "count" | "bool_and" | "bool_or" | "every" => true,
+        // Only 0 and -0 tie, and the row executor's sort promises no order of them either.
+        "percentile_cont" => ty.type_oid == types::FLOAT8,
+        "min" | "max" | "mode" | "percentile_disc" => are_equal_values_identical,
+        "sum" | "avg" | "bit_and" | "bit_or" | "bit_xor" | "variance" | "var_pop" | "var_samp" | "stddev"
+        | "stddev_pop" | "stddev_samp" => {
+            is_exact && (are_equal_values_identical || call.distinct_equalities.is_none())
+        }
+        _ => false,
+    }
 }
 
 /// Whether a subtree contains a node that reorders rows, so that table order is not expected of its output.
