@@ -91,7 +91,14 @@ impl Translator<'_> {
         let Some(function) = call.function.filter(|_| is_verified) else {
             return untranslatable(format!("function {}", site.name));
         };
-        site.arg_types.iter().try_for_each(|type_oid| type_layout(*type_oid).map(drop))?;
+        // JSON_TABLE converts its variables and all its columns, which needs the catalog for user-defined types.
+        let declared =
+            site.result_desc.iter().flat_map(|desc| desc.attrs.iter().map(|column| column.type_oid));
+        for type_oid in site.arg_types.iter().copied().chain(declared) {
+            if type_layout(type_oid)? == ArrowRepr::Enum {
+                return untranslatable(format!("enums in function {}", site.name));
+            }
+        }
         self.check_program(&call.program)?;
         results.iter().try_for_each(|(slot, _, repr)| self.set_layout(*slot, *repr))?;
         // The node cannot be sent to readers.

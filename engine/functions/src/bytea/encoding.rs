@@ -95,6 +95,7 @@ pub(crate) fn hex_decode(text: &str) -> PgResult<Vec<u8>> {
 }
 
 fn base64_encode(bytes: &[u8], out: &mut Vec<u8>) {
+    out.reserve(bytes.len().div_ceil(3) * 4 + bytes.len() / 57);
     let mut column = 0;
     for group in bytes.chunks(3) {
         if column == BASE64_LINE_CHARS {

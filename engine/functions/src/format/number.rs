@@ -36,7 +36,7 @@ fn apply_picture(picture: &NumberPicture, number: &str, negative: bool, leading_
     let bytes = number.as_bytes();
     let mut writer = NumberWriter {
         picture,
-        out: String::with_capacity(picture.items.len() + 2),
+        out: String::with_capacity(picture.items.len() + 8),
         negative,
         sign_written: false,
         use_angle_brackets: picture.has_angle_brackets,

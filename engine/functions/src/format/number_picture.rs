@@ -103,6 +103,7 @@ fn syntax_error(message: &str) -> PgError {
 impl NumberPicture {
     pub(crate) fn parse(picture: &str, env: &dyn Env) -> PgResult<NumberPicture> {
         let mut parsed = NumberPicture::default();
+        parsed.items.reserve(picture.len().min(64));
         let mut rest = picture;
         while let Some(first) = rest.chars().next() {
             super::picture::check_interrupts_if_long(rest)?;

@@ -5,6 +5,7 @@
 //! boundary.
 
 use crate::integer::ops::division_by_zero;
+use crate::numeric::scaled::power_of_ten;
 use crate::numeric::{
     DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_WEIGHT, MIN_SIGNIFICANT_DIGITS, Numeric,
     numeric_format_overflow_error,
@@ -12,6 +13,7 @@ use crate::numeric::{
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::f64::consts::{LN_10, LOG10_2, LOG10_E};
+use std::sync::OnceLock;
 
 /// The number of extra digits kept in intermediate results.
 const GUARD_DIGITS: i32 = 10;
@@ -22,6 +24,9 @@ const SQRT_ESTIMATE_DIGITS: i32 = 11;
 /// The number of result digits from which a square root is computed by iterating on its reciprocal. That method needs
 /// only multiplications, and at this size is faster than iterating with divisions.
 const RECIPROCAL_SQRT_MIN_DIGITS: i32 = 2000;
+
+/// The scale of the logarithms that [`known_ln`] keeps.
+const KNOWN_LN_SCALE: i32 = 64;
 
 /// The limit on the magnitude of the argument of `exp`. Beyond it, the result overflows or underflows to zero. It is
 /// three times `NUMERIC_MAX_RESULT_SCALE`.
@@ -79,6 +84,9 @@ impl Numeric {
         if self.digits.is_empty() {
             return Ok(Self::zero_with_scale(scale.max(0)));
         }
+        if let Some(square) = self.to_units_at_scale(2 * (scale + 1)) {
+            return Ok(Self::from_scaled_integer(square.isqrt(), scale + 1).rounded(scale));
+        }
         // Newton's iteration from a double, doubling the precision each time.
         let scale_needed = scale + 2;
         let estimate = approximate_log10(self) / 2.0;
@@ -104,6 +112,12 @@ impl Numeric {
             root = next;
         }
         Ok(root.rounded(scale))
+    }
+
+    /// Returns the number as a multiple of `10^-scale`, if it is one and that fits in 128 bits.
+    fn to_units_at_scale(&self, scale: i32) -> Option<i128> {
+        let (units, own_scale) = self.to_scaled_integer()?;
+        units.checked_mul(power_of_ten(u32::try_from(scale).ok()?.checked_sub(own_scale)?)?)
     }
 
     /// Refines `root`, an estimate of the square root, to `target` correct digits by Newton's iteration. The square
@@ -242,8 +256,24 @@ impl Numeric {
         if self.kind == Kind::Negative {
             return Err(invalid_log_error("cannot take logarithm of a negative number"));
         }
-        // Take square roots until the argument is near one. Each root doubles the factor that the logarithm is
-        // multiplied by at the end.
+        // The power of ten has up to six digits, which multiply the error of ln 10.
+        let kept = scale + GUARD_DIGITS + 6;
+        if kept > KNOWN_LN_SCALE {
+            return self.ln_by_roots(scale);
+        }
+        // The number is near `hundredths / 100 * 10^exponent`.
+        let magnitude = approximate_log10(self);
+        let exponent = (magnitude + 0.001).floor() as i32;
+        let hundredths = 10f64.powf(magnitude - f64::from(exponent) + 2.0).round() as i64;
+        let near = Self::from(hundredths).mul_finite(&unit_in_last_place(2 - exponent));
+        let ln_near =
+            known_ln(1000)?.mul_finite(&Self::from(i64::from(exponent))).add_finite(known_ln(hundredths)?);
+        Ok(self.ln_of_ratio(&near, scale + GUARD_DIGITS)?.add_finite(&ln_near).rounded(scale))
+    }
+
+    /// The natural logarithm of a positive number, rounded to any number of decimals.
+    fn ln_by_roots(&self, scale: i32) -> PgResult<Self> {
+        // Take square roots until the argument is near one. Each root halves the logarithm.
         let (low, high) = near_one_bounds();
         let mut x = self.clone();
         let mut roots = 0;
@@ -252,8 +282,13 @@ impl Numeric {
             roots += 1;
         }
         let kept = scale + (f64::from(roots + 1) * LOG10_2) as i32 + GUARD_DIGITS;
-        // ln x = 2 artanh z = 2 (z + z^3/3 + z^5/5 + ...) with z = (x - 1) / (x + 1).
-        let z = x.sub_finite(&Self::one()).div_finite(&x.add_finite(&Self::one()), kept, true)?;
+        Ok(x.ln_of_ratio(&Self::one(), kept)?.mul_finite(&Self::from(1_i64 << roots)).rounded(scale))
+    }
+
+    /// Computes `ln(self / near)` with `kept` decimals, from a series that is the shorter the nearer the two are.
+    fn ln_of_ratio(&self, near: &Self, kept: i32) -> PgResult<Self> {
+        // ln(x / y) = 2 artanh z = 2 (z + z^3/3 + z^5/5 + ...) with z = (x - y) / (x + y).
+        let z = self.sub_finite(near).div_finite(&self.add_finite(near), kept, true)?;
         let square = z.mul_rounded(&z, kept);
         let mut sum = z.clone();
         let mut power = z;
@@ -265,11 +300,7 @@ impl Numeric {
             }
             sum = sum.add_finite(&term);
         }
-        let mut factor = Numeric::from(2);
-        for _ in 0..roots {
-            factor = factor.mul_finite(&Numeric::from(2));
-        }
-        Ok(sum.mul_finite(&factor).rounded(scale))
+        Ok(sum.add_finite(&sum))
     }
 
     /// The logarithm of `value` in the given base.
@@ -446,12 +477,43 @@ impl Numeric {
     }
 }
 
+/// Returns the logarithm of `hundredths / 100`, which is from 1 to 10. Each is computed when it is first needed.
+fn known_ln(hundredths: i64) -> PgResult<&'static Numeric> {
+    static KNOWN: [OnceLock<Numeric>; 901] = [const { OnceLock::new() }; 901];
+    let slot = &KNOWN[hundredths as usize - 100];
+    if let Some(known) = slot.get() {
+        return Ok(known);
+    }
+    let ln = Numeric::from_scaled_integer(hundredths.into(), 2).ln_by_roots(KNOWN_LN_SCALE)?;
+    Ok(slot.get_or_init(|| ln))
+}
+
 /// Returns 0.9 and 1.1, the bounds within which a logarithm's argument counts as near one.
 fn near_one_bounds() -> (Numeric, Numeric) {
-    let tenth = |tenths: i64| Numeric::from(tenths).mul_finite(&unit_in_last_place(1));
-    (tenth(9), tenth(11))
+    (Numeric::from_scaled_integer(9, 1), Numeric::from_scaled_integer(11, 1))
 }
 
 fn one_half() -> Numeric {
-    Numeric::from(5).mul_finite(&unit_in_last_place(1))
+    Numeric::from_scaled_integer(5, 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logarithms_and_roots_do_not_depend_on_the_method() {
+        let mut bits = 1_u64;
+        for case in 0..3000 {
+            bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let text = format!("{}e{}", (bits >> (case % 64)) | 1, case % 61 - 40);
+            let (number, scale) = (crate::numeric::io::parse(&text).unwrap(), case % 47);
+            assert_eq!(number.ln_rounded(scale).unwrap(), number.ln_by_roots(scale).unwrap(), "{text}");
+            assert_eq!(
+                number.sqrt_rounded(scale).unwrap(),
+                number.sqrt_rounded(120).unwrap().rounded(scale),
+                "{text}"
+            );
+        }
+    }
 }

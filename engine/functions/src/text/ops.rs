@@ -322,13 +322,20 @@ fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgRe
         crate::limits::reserve_for_string(text.len() + (kept.len() - 1) * to.len() + 4)?;
         return Ok(kept.join(to).into());
     }
-    if from.is_empty() || text.is_empty() || !text.contains(from) {
+    let finder = memchr::memmem::Finder::new(from);
+    let count = if from.is_empty() { 0 } else { finder.find_iter(text.as_bytes()).count() };
+    if count == 0 {
         return Ok(text.clone());
     }
-    crate::limits::reserve_for_string(
-        text.len() + text.matches(from).count() * to.len().saturating_sub(from.len()) + 4,
-    )?;
-    Ok(text.replace(from, to).into())
+    let len = text.len() - count * from.len() + count * to.len();
+    crate::limits::reserve_for_string(len + 4)?;
+    let (mut replaced, mut copied) = (String::with_capacity(len), 0);
+    for at in finder.find_iter(text.as_bytes()) {
+        replaced.extend([&text[copied..at], to]);
+        copied = at + from.len();
+    }
+    replaced.push_str(&text[copied..]);
+    Ok(replaced.into())
 }
 
 /// `translate`: replaces each character of `from` with the one at the same position in `to`, or drops it if there is

@@ -28,12 +28,13 @@ pub fn quote_literal(text: &str) -> String {
         out.push('E');
     }
     out.push('\'');
-    for c in text.chars() {
-        if c == '\'' || c == '\\' {
-            out.push(c);
-        }
-        out.push(c);
+    let mut copied = 0;
+    for at in memchr::memchr2_iter(b'\'', b'\\', text.as_bytes()) {
+        // The next piece starts with the same character, which doubles it.
+        out.push_str(&text[copied..=at]);
+        copied = at;
     }
+    out.push_str(&text[copied..]);
     out.push('\'');
     out
 }
@@ -236,7 +237,7 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     };
     let mut arguments =
         FormatArgs { values: variadic_args(ctx, args, 1)?.unwrap_or_default(), next_index: 0 };
-    let mut out = String::with_capacity(template.len() + 16);
+    let mut out = String::with_capacity(template.len() + 128);
     let mut parser = FormatParser { rest: template };
     while let Some(at) = parser.rest.find('%') {
         out.push_str(&parser.rest[..at]);
