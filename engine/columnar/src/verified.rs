@@ -117,26 +117,12 @@ const TEXT_SEARCH_FUNCTION_OIDS: &[Oid] = &[
     3708, 3709, 3710, 3711, 5003, 5004,
 ];
 
-/// The names of the built-in set-returning functions that depend only on their arguments and on `TimeZone`.
-const SET_RETURNING_FUNCTIONS: [&str; 18] = [
-    "generate_series",
-    "generate_subscripts",
-    "json_array_elements",
-    "json_array_elements_text",
-    "json_each",
-    "json_each_text",
-    "json_object_keys",
-    "jsonb_array_elements",
-    "jsonb_array_elements_text",
-    "jsonb_each",
-    "jsonb_each_text",
-    "jsonb_object_keys",
-    "jsonb_path_query",
-    "regexp_matches",
-    "regexp_split_to_table",
-    "string_to_table",
-    sql_json::TABLE_FN_NAME,
-    "unnest",
+/// The set-returning functions that depend only on their arguments and on `TimeZone`: those that generate series, and
+/// those that take apart arrays, strings and JSON.
+#[rustfmt::skip]
+const SET_RETURNING_FUNCTION_OIDS: &[Oid] = &[
+    938, 939, 1066, 1067, 1068, 1069, 1191, 1192, 1293, 2331, 2763, 2764, 2765, 2766, 3208, 3219, 3259, 3260, 3322,
+    3465, 3931, 3932, 3955, 3957, 3958, 3959, 3969, 4006, 6160, 6161, 6274,
 ];
 
 /// The enum comparison functions, which depend only on their arguments.
@@ -163,7 +149,8 @@ pub(crate) fn can_run_without_session(proc_oid: Oid) -> bool {
 
 /// Whether a set-returning function may run outside a session.
 pub(crate) fn is_verified_set_returning_function(site: &CallSite) -> bool {
-    redoubt_version::is_built_in(site.proc_oid) && SET_RETURNING_FUNCTIONS.contains(&&*site.name)
+    matches!((site.proc_oid, &*site.name), (0, sql_json::TABLE_FN_NAME))
+        || SET_RETURNING_FUNCTION_OIDS.contains(&site.proc_oid)
 }
 
 #[cfg(test)]

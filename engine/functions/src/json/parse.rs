@@ -185,6 +185,7 @@ impl<'a> Parser<'a> {
         Ok(Node { span, kind })
     }
 
+    #[recursive::recursive]
     fn parse_array(&mut self, start: usize, depth: usize) -> PgResult<Node<'a>> {
         self.advance()?;
         let mut items = Vec::new();
@@ -205,6 +206,7 @@ impl<'a> Parser<'a> {
         Ok(Node { span, kind: NodeKind::Array(items) })
     }
 
+    #[recursive::recursive]
     fn parse_object(&mut self, start: usize, depth: usize) -> PgResult<Node<'a>> {
         self.advance()?;
         let mut members = Vec::new();

@@ -499,8 +499,6 @@ fn one_half() -> Numeric {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     #[test]
     fn logarithms_and_roots_do_not_depend_on_the_method() {
         let mut bits = 1_u64;
