@@ -470,15 +470,17 @@ impl Translator<'_> {
         sort: NodeId,
         keys: &[GroupKey],
     ) -> TranslateResult<TranslatedNode> {
-        let order = self
-            .sort_input_and_keys(sort)?
-            .1
-            .iter()
-            .map(SortColumn::from_sort_key)
-            .collect::<TranslateResult<Vec<_>>>()?;
+        let (input, sort_keys) = self.sort_input_and_keys(sort)?;
+        let order = sort_keys.iter().map(SortColumn::from_sort_key).collect::<TranslateResult<Vec<_>>>()?;
         let is_key = |slot: Slot| keys.iter().any(|key| key.slot == slot);
         // DISTINCT ON takes the first row according to the remaining sort keys.
-        let built = self.translate_grouping_input(sort, !order.iter().all(|key| is_key(key.slot)))?;
+        let has_more_keys = !order.iter().all(|key| is_key(key.slot));
+        let is_expanded = matches!(self.plan_node(input).kind, redoubt_plan::NodeKind::ProjectSet(_));
+        let built = self.translate_grouping_input(sort, has_more_keys)?;
+        // PostgreSQL's regression suite expects the row that its sort happens to put first.
+        if is_expanded && !has_more_keys && built.columns.iter().flatten().any(|(slot, _)| !is_key(*slot)) {
+            return untranslatable("DISTINCT ON without ORDER BY over a set-returning function");
+        }
         let mut grouping = AggregateBuilder::default();
         for key in keys {
             grouping.add_key(self.plan, key, self.arrow_repr_or_default(key.slot), key.slot)?;
