@@ -4,7 +4,8 @@
 //! only on their arguments (and on settings, which are copied). PostgreSQL declares such functions with `provolatile` =
 //! `i`.
 
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, sql_json};
+use redoubt_plan::program::CallSite;
 
 /// The OIDs, ascending, of immutable built-in functions in language `internal` that are implemented in
 /// `redoubt_functions`, and whose argument and result types are all polymorphic or have an Arrow layout.
@@ -108,6 +109,22 @@ const TEXT_OUTPUT_FUNCTION_OIDS: &[Oid] = &[
     384, 395, 3058, 3059, 3153, 3154, 3176, 3198, 3199, 3200, 3201, 3271, 3272, 3273, 3274, 3539, 3540, 3787,
 ];
 
+/// The immutable functions of `tsvector` and `tsquery` that need no text search configuration.
+#[rustfmt::skip]
+const TEXT_SEARCH_FUNCTION_OIDS: &[Oid] = &[
+    3319, 3320, 3321, 3323, 3326, 3327, 3616, 3617, 3618, 3619, 3620, 3621, 3622, 3623, 3624, 3625, 3634, 3635,
+    3662, 3663, 3664, 3665, 3666, 3667, 3668, 3669, 3670, 3671, 3672, 3691, 3692, 3703, 3704, 3705, 3706, 3707,
+    3708, 3709, 3710, 3711, 5003, 5004,
+];
+
+/// The set-returning functions that depend only on their arguments and on `TimeZone`: those that generate series, and
+/// those that take apart arrays, strings and JSON.
+#[rustfmt::skip]
+const SET_RETURNING_FUNCTION_OIDS: &[Oid] = &[
+    938, 939, 1066, 1067, 1068, 1069, 1191, 1192, 1293, 2331, 2763, 2764, 2765, 2766, 3208, 3219, 3259, 3260, 3322,
+    3465, 3931, 3932, 3955, 3957, 3958, 3959, 3969, 4006, 6160, 6161, 6274,
+];
+
 /// The enum comparison functions, which depend only on their arguments.
 pub(crate) const ENUM_COMPARISON_OIDS: &[Oid] = &[3508, 3509, 3510, 3511, 3512, 3513];
 
@@ -123,10 +140,17 @@ pub(crate) fn can_run_without_session(proc_oid: Oid) -> bool {
         IMMUTABLE_FUNCTION_OIDS,
         SETTINGS_DEPENDENT_FUNCTION_OIDS,
         TEXT_OUTPUT_FUNCTION_OIDS,
+        TEXT_SEARCH_FUNCTION_OIDS,
         ENUM_COMPARISON_OIDS,
     ]
     .iter()
     .any(|list| list.binary_search(&proc_oid).is_ok())
+}
+
+/// Whether a set-returning function may run outside a session.
+pub(crate) fn is_verified_set_returning_function(site: &CallSite) -> bool {
+    matches!((site.proc_oid, &*site.name), (0, sql_json::TABLE_FN_NAME))
+        || SET_RETURNING_FUNCTION_OIDS.contains(&site.proc_oid)
 }
 
 #[cfg(test)]
@@ -153,6 +177,7 @@ mod tests {
             IMMUTABLE_FUNCTION_OIDS.is_sorted()
                 && SETTINGS_DEPENDENT_FUNCTION_OIDS.is_sorted()
                 && TEXT_OUTPUT_FUNCTION_OIDS.is_sorted()
+                && TEXT_SEARCH_FUNCTION_OIDS.is_sorted()
         );
         // int4pl, random, nextval.
         assert!(

@@ -47,13 +47,13 @@ fn have_element_type(values: &[&Datum], element: Oid) -> bool {
 
 fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<StatisticsSlot> {
     let arrays = values.iter().filter_map(|value| match value {
-        Datum::Array(array) => Some(&array.elems[..]),
+        Datum::Array(array) => Some(array.elems.iter()),
         _ => None,
     });
     let arrays = downsample(arrays.collect());
     let (mut all, mut array_numbers) = (Vec::new(), Vec::new());
     for (number, array) in arrays.iter().enumerate() {
-        all.extend(array.iter().filter(|value| !value.is_null()));
+        all.extend(array.clone().filter(|value| !value.is_null()));
         array_numbers.resize(all.len(), number);
     }
     let Some((sorted, runs)) = sort_into_runs(element, &all) else { return Vec::new() };
@@ -67,7 +67,7 @@ fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: u
     counts.sort_unstable();
     let rows = arrays.len() as f64;
     let common = most_common_elements(frequencies, rows, target).map(|(elements, mut shares)| {
-        shares.push(arrays.iter().filter(|array| array.iter().any(Datum::is_null)).count() as f64 / rows);
+        shares.push(arrays.iter().filter(|array| array.as_slice().iter().any(Datum::is_null)).count() as f64 / rows);
         let elements = ArrayValue::from_elems(element, elements.into_iter().cloned().collect());
         StatisticsSlot::new(STAKIND_MCELEM, equal, Some(shares), Some(elements))
     });
@@ -83,12 +83,12 @@ fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: u
 
 fn lexeme_statistics_slot(values: &[&Datum], target: usize) -> Option<StatisticsSlot> {
     let vectors = values.iter().filter_map(|value| match value {
-        Datum::TsVector(vector) => Some(&vector.lexemes[..]),
+        Datum::TsVector(vector) => Some(vector.lexemes()),
         _ => None,
     });
     let vectors = downsample(vectors.collect());
     let mut counts = FxHashMap::<&str, usize>::default();
-    vectors.iter().copied().flatten().for_each(|lexeme| *counts.entry(&*lexeme.text).or_default() += 1);
+    vectors.iter().cloned().flatten().for_each(|lexeme| *counts.entry(lexeme.text()).or_default() += 1);
     let mut counts = Vec::from_iter(counts);
     counts.sort_unstable_by_key(|(text, _)| (text.len(), *text));
     let (lexemes, shares) = most_common_elements(counts, vectors.len() as f64, target)?;
@@ -96,7 +96,7 @@ fn lexeme_statistics_slot(values: &[&Datum], target: usize) -> Option<Statistics
     Some(StatisticsSlot::new(STAKIND_MCELEM, TEXT_EQ_OPERATOR, Some(shares), Some(lexemes)))
 }
 
-fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
+fn downsample<T: ExactSizeIterator>(rows: Vec<T>) -> Vec<T> {
     let step = rows.iter().map(|row| row.len()).sum::<usize>().div_ceil(MAX_SORTED_ELEMENTS);
     rows.into_iter().step_by(step.max(1)).collect()
 }

@@ -103,7 +103,7 @@ fn insert_into(
         if index.insert(context, &table.heap, entry, unique, &mut hint, |_| Ok(()))?
             != IndexInsertResult::Done
         {
-            let error = unique_violation_error(&facts.name, &builder.format_key(context, row.tuple())?);
+            let error = unique_violation_error(&facts.name, Some(builder.format_key(context, row.tuple())?));
             return Err(error.table(&*table.schema, &*table.name));
         }
         if is_live && !facts.exclusion_operators.is_empty() {

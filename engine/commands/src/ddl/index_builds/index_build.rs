@@ -306,16 +306,12 @@ fn duplicate_key_error(
     let mut tell = || {
         let table = scope.open(relation.oid)?;
         let mut buf = FetchBuf::default();
-        let detail = match table.heap.fetch_from_index(tid, &scope.tx.txn().latest_snapshot()?, &mut buf)? {
-            Some(_) => format!("Key {} is duplicated.", keys.key_builder.format_key(ctx, buf.tuple())?),
+        let key = match table.heap.fetch_from_index(tid, &scope.tx.txn().latest_snapshot()?, &mut buf)? {
+            Some(_) => Some(keys.key_builder.format_key(ctx, buf.tuple())?),
             // The row has been deleted since a concurrent build saw it.
-            None => "Duplicate keys exist.".into(),
+            None => None,
         };
-        let index = &*keys.index_info.name;
-        Ok(PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
-            .detail(detail)
-            .constraint(index)
-            .table(&*table.schema, &*relation.name))
+        Ok(unique_violation_error(&keys.index_info.name, key).table(&*table.schema, &*relation.name))
     };
     let told: PgResult<PgError> = tell();
     told.unwrap_or_else(|error| error)
@@ -499,6 +495,13 @@ pub(super) fn check_row_exclusion(
         .detail(format!("Key {new} conflicts with key {old}."))
         .table(&*table.schema, &*table.name)
         .constraint(&*index.name))
+}
+
+/// Builds the `23505` error for a duplicate key. The caller adds the table's name.
+pub(super) fn unique_violation_error(index: &str, key: Option<String>) -> PgError {
+    PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
+        .detail(key.map_or("Duplicate keys exist.".into(), |key| format!("Key {key} is duplicated.")))
+        .constraint(index)
 }
 
 /// Detects two live rows with the same key in a sorted stream of entries.
