@@ -112,6 +112,11 @@ pub fn put_slot_sequence_item(out: &mut Vec<u8>, sequence: u64) {
     put_tagged_item(out, SLOT_SEQUENCE_TAG, &sequence.to_le_bytes());
 }
 
+/// Whether `items` are just one item of [`put_slot_sequence_item`].
+pub fn is_slot_sequence_item(items: &[u8]) -> bool {
+    items.len() == ITEM_HEADER_BYTES + size_of::<u64>() && items[0] == SLOT_SEQUENCE_TAG
+}
+
 fn put_tagged_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
     out.push(tag);
     out.extend_from_slice(&u32::try_from(item.len()).expect("an item is short").to_le_bytes());

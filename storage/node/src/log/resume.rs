@@ -2,11 +2,15 @@
 
 use redoubt_io::{IO_ALIGNMENT, IoBuf, LogDevice, Storage};
 
+use super::block::BlockKind;
 use super::error::LogError;
+use super::open::ScannedChunk;
 use super::ring::{Log, WriteCursor};
+use crate::state::is_slot_sequence_item;
 
 impl<S: Storage> Log<S> {
-    /// Makes the last generation writable again, if it has no index and no corruption. The log must have just been opened.
+    /// Makes the last generation writable again, if it has no index, no corruption and no promises of an earlier release.
+    /// The log must have just been opened.
     ///
     /// The surviving blocks of a torn last write become a complete write, because a scan numbers them without gaps. The
     /// rest of the chunk is erased, so that no later torn write can complete one of the other blocks.
@@ -20,9 +24,15 @@ impl<S: Storage> Log<S> {
         else {
             return Ok(());
         };
-        let scan = self.rescan(&chunk).await?.scan;
+        let ScannedChunk { bytes, scan, .. } = self.rescan(&chunk).await?;
         let blocks_per_node = chunk.blocks_per_node.get();
-        let is_of_old_format = scan.blocks.iter().any(|block| block.header.owning_nodes.is_empty());
+        // A start applies a writable generation's state changes on top of the slot. Those that release 0.6.0 has logged
+        // would undo the slot's newer promises.
+        let is_of_old_format = scan.blocks.iter().any(|block| {
+            block.header.owning_nodes.is_empty()
+                || block.header.kind == BlockKind::StateChanges
+                    && !is_slot_sequence_item(&bytes[block.payload.clone()])
+        });
         let mut nodes = self.config.nodes.iter().enumerate();
         if is_of_old_format
             || nodes.any(|(slot, node)| scan.has_corruption(*node, slot, blocks_per_node[slot]))

@@ -146,6 +146,16 @@ fn promises_in_an_old_log_move_to_the_slots_even_on_a_full_disk() {
 }
 
 #[test]
+fn promises_in_an_old_log_do_not_undo_newer_ones_on_a_full_disk() {
+    let storage = shard_with_promises_in_the_log();
+    storage.set_capacity_bytes(Some(storage.used_bytes()));
+    // The first start is killed before it writes the old chunk's index.
+    run_and_kill(&storage, Vec::new());
+    run_and_kill(&storage, vec![vec![history_message(1, 3)]]);
+    check_history(&storage, 1, 3);
+}
+
+#[test]
 fn a_torn_write_that_loses_a_history_of_an_old_log_is_not_treated_as_damage() {
     let storage = shard_with_promises_in_the_log();
     let last_byte = |name: &String| storage.durable_contents(name)?.iter().rposition(|byte| *byte != 0);
