@@ -242,8 +242,15 @@ fn describe_recovery_stall(opening: &RecoveryCore) -> String {
         true => "start them with empty disks, or add other nodes and drain these (redoubt ctl node)",
         false => "restore a backup, or see redoubt salvage",
     };
+    let damaged = group.reports.iter().filter(|report| !report.is_undamaged);
+    let damaged = damaged.filter_map(|report| group.membership.member(report.from.segment));
+    let damaged: Vec<String> = damaged.map(|member| member.node.to_string()).collect();
+    let damage = match damaged.as_slice() {
+        [] => String::new(),
+        nodes => format!(" (damaged on nodes {}, which a restart does not repair)", nodes.join(", ")),
+    };
     format!(
-        "recovery is waiting in state Sealing: protection group {pg} lacks its segments on nodes {}; if they are lost for good, {remedy}",
+        "recovery is waiting in state Sealing: protection group {pg} lacks its segments on nodes {}{damage}; if they are lost for good, {remedy}",
         missing.join(", ")
     )
 }
