@@ -135,11 +135,12 @@ impl NodeAddressRegistry {
         }
     }
 
-    /// Returns how many other nodes have last published an address with this IP address.
+    /// Returns how many other nodes have last published an address with this IP address. Stops counting once the
+    /// metadata store fails, so that a start does not wait for it once for each node.
     pub(crate) fn count_neighbours(&self, node: NodeId, ip: IpAddr) -> usize {
         let others = self.cluster.nodes.iter().map(|entry| entry.node_id()).filter(|other| *other != node);
-        let addresses = others.filter_map(|other| self.address(other));
-        addresses.filter(|address| address.shards.first().is_some_and(|socket| socket.ip() == ip)).count()
+        let ips = others.map_while(|other| read_node_ip(&*self.store, other).ok());
+        ips.filter(|other| *other == Some(ip)).count()
     }
 
     fn read(&self, node: NodeId) -> Result<Option<ValueWithRevision>> {
