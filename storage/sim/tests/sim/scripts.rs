@@ -16,10 +16,13 @@ fn first_failure(script: Script, seeds: impl IntoIterator<Item = u64>) -> Option
 /// confirmed.
 const REGRESSION_SEEDS: [u64; 5] = [62, 133, 200, 308, 355];
 
-/// Runs one seed of each script. `make test` runs this instead of the long seed ranges.
+/// The scripts that are too slow for `make test`. Their own tests below include seed 0.
+const SLOW_SCRIPTS: [Script; 2] = [Script::LastCopyIsDisplaced, Script::FullSegmentLags];
+
+/// Runs one seed of each script but the slow ones. `make test` runs this instead of the long seed ranges.
 #[test]
 fn one_seed_of_each_script_passes() {
-    for script in Script::ALL {
+    for script in Script::ALL.iter().filter(|script| !SLOW_SCRIPTS.contains(script)) {
         assert_eq!(first_failure(*script, [0]), None);
     }
 }
