@@ -155,7 +155,7 @@ pub fn greatest_axis<const N: usize>(values: [f64; N]) -> usize {
     (0..N).max_by(|a, b| values[*a].abs().total_cmp(&values[*b].abs())).unwrap_or(0)
 }
 
-fn round_outwards(low: f64, high: f64) -> [f32; 2] {
+pub fn round_outwards(low: f64, high: f64) -> [f32; 2] {
     let down =
         |value: f64| if f64::from(value as f32) > value { (value as f32).next_down() } else { value as f32 };
     [down(low), -down(-high)].map(|end| end.clamp(f32::MIN, f32::MAX))

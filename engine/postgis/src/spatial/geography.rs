@@ -3,7 +3,7 @@
 //! Edges are great-circle arcs. The closest points of two shapes are found on the sphere, and their distance is then
 //! measured on the spheroid.
 
-use super::extent::{Extent, axis_ranges};
+use super::extent::{Extent, axis_ranges, round_outwards};
 use super::sphere::{Edge, TOLERANCE_RADIANS, Vector};
 use super::spheroid::Spheroid;
 use super::surface::SphericalShape;
@@ -351,18 +351,33 @@ fn call_planar_function_projected(
     plane.transform(ctx.env, Geometry::from_datum(&call_built_in(ctx, symbol, &args)?)?, &globe)
 }
 
-/// Chooses a map projection for `shapes`: a UTM zone if they are no wider than such a zone, and otherwise a Lambert
-/// azimuthal projection centered on a pole or on the middle of the shapes.
+/// Chooses the map projection that PostGIS uses for `shapes`, by the middle and the size of their box on the globe. It
+/// is the first of these that is large enough: a pole's, a UTM zone, a cell of a coarse grid, and Mercator's.
 fn choose_projection(shapes: &[Geometry]) -> String {
-    let coords = || shapes.iter().flat_map(|geography| geography.shape.coords());
-    let sides = axis_ranges(coords().map(|at| Vector::from_lon_lat(at).0));
-    let middle = Vector(sides.map(|[low, high]| if low <= high { low + high } else { 0.0 })).to_lon_lat();
-    let [[west, east]] = axis_ranges(coords().map(|at| [(at.x - middle.x + 180.0).rem_euclid(360.0)]));
-    if middle.y.abs() > 70.0 {
-        format!("+proj=laea +lat_0={} +lon_0=0", 90_f64.copysign(middle.y))
-    } else if east - west < 6.0 {
-        format!("+proj=tmerc +k=0.9996 +lon_0={}", (middle.x / 6.0).floor().min(29.0) * 6.0 + 3.0)
+    const BAND_HEIGHT: f64 = 30.0;
+    let boxes = shapes.iter().map(|geography| SphericalShape::new(&geography.shape).bbox());
+    let sides = axis_ranges(boxes.filter(|[[low, high], ..]| low <= high).flat_map(|sides| {
+        [0, 1].map(|end| sides.map(|[low, high]| f64::from(round_outwards(low, high)[end])))
+    }));
+    let corner = |number: usize| Vector([0, 1, 2].map(|axis| sides[axis][(number >> axis) & 1])).normalized();
+    let corners: [Vector; 8] = std::array::from_fn(corner);
+    let middle = corners.iter().fold(Vector([0.0; 3]), |sum, corner| sum + *corner).to_lon_lat();
+    let corners = corners.map(Vector::to_lon_lat);
+    let [[south, north]] = axis_ranges(corners.iter().map(|at| [at.y]));
+    let spans = corners.iter().flat_map(|a| corners.iter().map(move |b| (a.x - b.x).abs()));
+    let (width, height) = (spans.map(|span| span.min(360.0 - span)).fold(0.0, f64::max), north - south);
+    let middle_of_cell = |degrees: f64, size: f64| ((degrees / size).floor() + 0.5) * size;
+    let band = middle_of_cell(middle.y, BAND_HEIGHT);
+    let cell_width = [30.0, 45.0, 90.0][((band.abs() / BAND_HEIGHT) as usize).min(2)];
+    if !middle.x.is_finite() {
+        "+proj=merc".into()
+    } else if middle.y.abs() > 70.0 && height < 45.0 {
+        format!("+proj=laea {}", if middle.y > 0.0 { "+lat_0=90 +lon_0=-40" } else { "+lat_0=-90 +lon_0=0" })
+    } else if width < 6.0 {
+        format!("+proj=tmerc +k=0.9996 +lon_0={}", middle_of_cell(middle.x, 6.0).min(177.0))
+    } else if width < cell_width && height < 25.0 {
+        format!("+proj=laea +lat_0={band} +lon_0={}", middle_of_cell(middle.x, cell_width))
     } else {
-        format!("+proj=laea +lat_0={} +lon_0={}", middle.y, middle.x)
+        "+proj=merc".into()
     }
 }
