@@ -168,6 +168,12 @@ fn text_search_dictionaries_are_read_from_tsearch_data() {
     let found = server
         .psql("SELECT strip(to_tsvector('c', 'Ponies write very unlocks write ahead log Fort unpony'))");
     assert_eq!(found.trim(), "'lock' 'pony' 'redoubt' 'unpony' 'wal' 'write'");
+    server.psql(
+        "CREATE SCHEMA other; CREATE TEXT SEARCH DICTIONARY other.d (TEMPLATE = simple); SET search_path = public, other;
+         CREATE TEXT SEARCH DICTIONARY by_path (TEMPLATE = thesaurus, DictFile = own, Dictionary = d);
+         ALTER TEXT SEARCH DICTIONARY t (Dictionary = d)",
+    );
+    assert_eq!(server.psql("SELECT to_tsvector('c', 'write ahead log')"), "'wal':1");
     let outside = server.try_psql("ALTER TEXT SEARCH DICTIONARY s (Synonyms = 'data/../own')");
     assert!(outside.is_err_and(|error| error.contains("invalid text search configuration file name")));
 }

@@ -8,7 +8,8 @@ use crate::ddl::objects::find_object::find_object;
 use crate::ddl::objects::move_object::check_can_set_role;
 use crate::ddl::roles::owner::{check_object_owner, object_owner_info};
 use crate::ddl::roles::role::role_oid;
-use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectDependencies, class};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectDependencies, PG_CATALOG, class};
+use redoubt_catalog::regnames::split_name;
 use redoubt_catalog::rows::{PgTsConfig, PgTsConfigMap, PgTsDict};
 use redoubt_catalog::{WriteStore, index_oids};
 use redoubt_error::{PgError, PgResult, code};
@@ -264,6 +265,7 @@ fn create_dictionary(scope: &StatementScope<'_>, name: &ObjectName, options: &[D
         .map(|option| to_ts_option(option).ok_or_else(|| requires_value_error(option, "a parameter")));
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.session_info().user_oid());
+    let options = options.map(|option| qualify_subdictionary(scope, option?, namespace));
     let row = PgTsDict {
         oid,
         dictname: place.name.as_str().into(),
@@ -288,10 +290,35 @@ fn alter_dictionary(scope: &StatementScope<'_>, oid: Oid, changes: &[DefElem]) -
     let mut options = TsOption::parse_list(old.dictinitoption.as_deref().unwrap_or(""))?;
     for change in changes {
         options.retain(|option| option.name != change.name.as_str());
-        options.extend(to_ts_option(change));
+        let new = to_ts_option(change).map(|option| qualify_subdictionary(scope, option, old.dictnamespace));
+        options.extend(new.transpose()?);
     }
     ddl.update(id, &old, &PgTsDict { dictinitoption: format_options(&options), ..old.clone() })?;
     scope.catalog().ts_dictionary(oid).map(drop)
+}
+
+/// Adds the schema to a thesaurus's `Dictionary` if it takes the search path to find it. Sessions with other paths
+/// share the loaded thesaurus.
+fn qualify_subdictionary(
+    scope: &StatementScope<'_>,
+    option: TsOption,
+    own_schema: Oid,
+) -> PgResult<TsOption> {
+    if option.name != "dictionary" {
+        return Ok(option);
+    }
+    let Ok([name]) = <[String; 1]>::try_from(split_name(&option.value)?) else { return Ok(option) };
+    let catalog = scope.catalog();
+    let find =
+        |path: &[Oid]| catalog.find_object_by_name(class::TS_DICT, None, path, &name).map(|(found, _)| found);
+    let by_default = find(&[PG_CATALOG, own_schema])?;
+    let on_path = find(&catalog.path_without_temp_schema(&scope.search_path))?;
+    let Some(oid) = on_path.filter(|_| on_path != by_default) else { return Ok(option) };
+    let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let (_, row) = ddl.find_by_oid::<PgTsDict>(index_oids::TS_DICT_OID, oid)?;
+    let Some(schema) = catalog.namespace_by_oid(row.dictnamespace)? else { return Ok(option) };
+    let value = format!("{}.{}", quote_identifier(&schema.nspname), quote_identifier(&name));
+    Ok(TsOption { value, ..option })
 }
 
 fn to_ts_option(option: &DefElem) -> Option<TsOption> {
