@@ -48,21 +48,3 @@ fn call_infers_the_type_of_a_void_parameter() {
     assert_eq!(parse_error("takes_two"), None);
     assert_eq!(parse_error("takes_one").as_deref(), Some("42883"));
 }
-
-/// PostgreSQL keeps its first choice of partitions for a rescan, and so never reads the second one.
-#[test]
-fn a_loop_cannot_truncate_the_partition_that_a_rescan_has_chosen() {
-    let sql = "CREATE TABLE t (k int) PARTITION BY LIST (k);
-        CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2);
-        INSERT INTO t SELECT k FROM generate_series(1, 2) k, generate_series(1, 3000); SET a.b = 1;
-        DO $$ DECLARE r record; BEGIN
-            FOR r IN SELECT p.* FROM generate_series(1, 2) g,
-                LATERAL (SELECT k, g FROM t WHERE k = current_setting('a.b')::int OFFSET 0) p
-            LOOP
-                PERFORM set_config('a.b', '2', false);
-                IF r.k = 2 THEN TRUNCATE t2; END IF;
-            END LOOP;
-        END $$";
-    let result = Server::start(&scratch_dir("corner").join("data")).try_psql(sql);
-    assert!(result.as_ref().is_err_and(|error| error.contains("being used by active queries")), "{result:?}");
-}

@@ -526,6 +526,13 @@ impl Execution {
         fetched
     }
 
+    /// Starts the plan again. It keeps to the partitions that it chose at its first start.
+    pub fn restart(&mut self, params: &[Datum]) {
+        let initial_pruning = self.runtime.initial_pruning.take();
+        *self = Execution::new(self.plan.clone(), params);
+        self.runtime.initial_pruning = initial_pruning;
+    }
+
     /// Returns the visible columns of the current row.
     #[inline]
     pub fn row(&self) -> &[Datum] {

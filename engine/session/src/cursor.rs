@@ -152,18 +152,22 @@ impl Session {
         text: &str,
     ) -> PgResult<Cursor> {
         let (tx, columns) = (self.tx(), self.audit_and_describe_cursor(&query, &params, text)?);
+        let snapshot = tx.txn().statement_snapshot()?;
         Ok(Cursor {
-            snapshot: Some(tx.txn().statement_snapshot()?),
             table_definitions_at_open: match &query {
                 CursorQuery::Modifying(planned, ..) => Some(TableDefinitions::capture(tx, &planned.plan)?),
                 _ => None,
             },
             statement: match &query {
                 CursorQuery::Planned(planned) => {
-                    Some(tx.start_with_new_execution(&planned.plan, &params, StatementCallerKind::Client))
+                    let mut statement =
+                        tx.start_with_new_execution(&planned.plan, &params, StatementCallerKind::Client);
+                    statement.prune_partitions(tx, &snapshot)?;
+                    Some(statement)
                 }
                 _ => None,
             },
+            snapshot: Some(snapshot),
             text_columns: columns.clone(),
             columns,
             query,

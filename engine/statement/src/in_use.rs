@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementCallerKind {
     /// The client, a portal or a cursor started the statement. While it runs, all DDL on the tables that it reads is
-    /// rejected.
+    /// rejected, but not on partitions that were pruned.
     Client,
     /// A routine or a utility command started the statement. DDL is rejected on the tables that its plan scans, but
     /// not on partitions that were pruned.
@@ -79,6 +79,12 @@ impl StatementEntry {
         let own = self.plan.nodes.iter().zip(self.plan.subtree_node_mask(pruned));
         let of_rules = self.plan.rule_plans().iter().flat_map(|plan| &plan.nodes);
         own.filter_map(|(node, is_pruned)| (!is_pruned).then_some(node)).chain(of_rules)
+    }
+
+    /// Whether the plan scans a table only in parts that have been pruned.
+    fn has_pruned_table(&self, table: Oid) -> bool {
+        let uses = |node: &PlanNode| relations_of_node(node).contains(&table);
+        self.plan.nodes.iter().any(uses) && !self.unpruned_nodes().any(uses)
     }
 
     fn writes_table(&self, table: Oid) -> bool {
@@ -272,8 +278,11 @@ impl Transaction<'_> {
     /// Whether all DDL on a table must be rejected, because the table is being written, or is being read by a statement
     /// that the client started.
     pub fn is_table_in_use(self, table: Oid) -> bool {
-        let is_read =
-            |entry: &StatementEntry| entry.owner == StatementCallerKind::Client && entry.reads_table(table);
+        let is_read = |entry: &StatementEntry| {
+            entry.owner == StatementCallerKind::Client
+                && entry.reads_table(table)
+                && !entry.has_pruned_table(table)
+        };
         self.is_writing_table(table) || self.state.running_statements.lock().entries.iter().any(is_read)
     }
 
@@ -312,8 +321,7 @@ impl Transaction<'_> {
     /// Records which children an Append of a running plan has kept, after pruning by values that no row changes.
     pub(crate) fn record_unpruned_children(self, plan: &Plan, node: NodeId, kept: &[usize]) {
         let mut statements = self.state.running_statements.lock();
-        let entry = statements.entries.iter_mut().rfind(|entry| std::ptr::eq(&*entry.plan, plan));
-        if let Some(entry) = entry.filter(|entry| entry.owner == StatementCallerKind::Nested) {
+        if let Some(entry) = statements.entries.iter_mut().rfind(|entry| std::ptr::eq(&*entry.plan, plan)) {
             entry.unpruned_children.entry(node.index()).or_default().extend(kept);
         }
     }
@@ -323,17 +331,8 @@ impl Transaction<'_> {
         let mut used = self.tables_of_calling_commands();
         let statements = self.state.running_statements.lock();
         used.extend(statements.entries.iter().filter_map(|entry| entry.target_table));
-        for node in statements.entries.iter().flat_map(StatementEntry::unpruned_nodes) {
-            match &node.kind {
-                NodeKind::SeqScan(node) => used.extend([node.scan.relid]),
-                NodeKind::ForeignScan(node) => used.extend(node.relids.iter().copied()),
-                NodeKind::TidScan(node) => used.extend([node.scan.relid]),
-                NodeKind::IndexScan(node) => used.extend([node.scan.relid, node.index.oid]),
-                NodeKind::BitmapIndexScan(node) => used.extend([node.relid, node.index.oid]),
-                NodeKind::ModifyTable(node) => used.extend([node.relid]),
-                _ => {}
-            }
-        }
+        let nodes = statements.entries.iter().flat_map(StatementEntry::unpruned_nodes);
+        used.extend(nodes.flat_map(relations_of_node));
         used
     }
 
@@ -361,6 +360,19 @@ impl Transaction<'_> {
         let statements = self.state.running_statements.lock();
         statements.has_narrowed_default_partition
             && statements.entries.iter().any(|entry| entry.narrowed_default_partitions.contains(&partition))
+    }
+}
+
+/// Returns the tables and indexes that a node scans or changes.
+fn relations_of_node(node: &PlanNode) -> Vec<Oid> {
+    match &node.kind {
+        NodeKind::SeqScan(node) => vec![node.scan.relid],
+        NodeKind::ForeignScan(node) => node.relids.to_vec(),
+        NodeKind::TidScan(node) => vec![node.scan.relid],
+        NodeKind::IndexScan(node) => vec![node.scan.relid, node.index.oid],
+        NodeKind::BitmapIndexScan(node) => vec![node.relid, node.index.oid],
+        NodeKind::ModifyTable(node) => vec![node.relid],
+        _ => Vec::new(),
     }
 }
 

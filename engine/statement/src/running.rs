@@ -9,7 +9,8 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ExecContext, Execution, RowCallback};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::explain::Measurements;
-use redoubt_plan::{NodeKind, Plan};
+use redoubt_plan::node::MergeAppend;
+use redoubt_plan::{NodeKind, Plan, PlanNode};
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
 
@@ -197,6 +198,24 @@ impl RunningStatement {
         Ok(rows)
     }
 
+    /// Prunes partitions now instead of at the first fetch, so that a new cursor does not keep them in use.
+    ///
+    /// # Errors
+    /// Fails if a value that selects partitions cannot be computed. The statement is then aborted.
+    pub fn prune_partitions(&mut self, tx: Transaction<'_>, snapshot: &Snapshot) -> PgResult<()> {
+        let prunes = |node: &PlanNode| {
+            matches!(
+                node.kind,
+                NodeKind::Append { pruning: Some(_), .. }
+                    | NodeKind::MergeAppend(MergeAppend { pruning: Some(_), .. })
+            )
+        };
+        if self.plan().nodes.iter().any(prunes) {
+            self.fetch(&StatementScope::new(tx, snapshot.clone())?, 0, &mut |_| Ok(()))?;
+        }
+        Ok(())
+    }
+
     /// Like [`fetch`](Self::fetch), but sends the rows to a client.
     ///
     /// # Errors
@@ -242,7 +261,7 @@ impl RunningStatement {
         if self.execution.rewind_to_row(row as usize) {
             return row;
         }
-        *self.execution = Execution::new(self.plan().clone(), params);
+        self.execution.restart(params);
         0
     }
 

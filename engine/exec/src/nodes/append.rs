@@ -22,8 +22,8 @@ pub(super) struct AppendChildren {
     read_ahead: ReadAhead,
 }
 
-/// The children that each Append has kept at the start of the execution, until its first scan takes them. `None` before
-/// the start.
+/// The children that each Append has kept at the start of the execution. They hold for every rescan, even if a
+/// STABLE function would choose others by then. `None` before the start.
 pub(crate) type InitialPruning = Option<Vec<(NodeId, Vec<usize>)>>;
 
 impl<'a> Exec<'a> {
@@ -46,10 +46,8 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    fn take_initial_pruning(&mut self, id: NodeId) -> Option<Vec<usize>> {
-        let all = self.initial_pruning.as_mut()?;
-        let at = all.iter().position(|(node, _)| *node == id)?;
-        Some(all.swap_remove(at).1)
+    fn initially_kept_children(&self, id: NodeId) -> Option<&Vec<usize>> {
+        self.initial_pruning.as_ref()?.iter().find(|(node, _)| *node == id).map(|(_, kept)| kept)
     }
 
     /// Returns the indices of the children that survive pruning for the current slot values.
@@ -77,11 +75,10 @@ impl AppendChildren {
         pruning: Option<&'a Pruning>,
     ) -> PgResult<()> {
         let Some(pruning) = pruning else { return Ok(()) };
-        if let Some(kept) = x.take_initial_pruning(id) {
-            self.unpruned_indices = kept;
+        if let Some(kept) = x.initially_kept_children(id) {
+            self.unpruned_indices.clone_from(kept);
         } else {
             self.unpruned_indices = x.unpruned_children(pruning)?;
-            // A STABLE function can choose other partitions for a rescan, after a loop's body has changed a setting.
             if !pruning.depends_on_rows() {
                 x.ctx.storage.session_interface.record_unpruned_children(x.plan, id, &self.unpruned_indices);
             }
