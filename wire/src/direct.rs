@@ -167,8 +167,9 @@ fn copy_unsupported_error<T>() -> PgResult<T> {
 }
 
 impl Client for ResultCollector<'_> {
-    fn row_description(&mut self, columns: &[OutputColumn]) {
+    fn row_description(&mut self, columns: &[OutputColumn]) -> PgResult<()> {
         self.result.columns = Some(columns.to_vec());
+        Ok(())
     }
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()> {
         (self.row_callback)(columns, values, env)
@@ -200,5 +201,7 @@ impl Client for ResultCollector<'_> {
     fn no_data(&mut self) {}
     fn parameter_description(&mut self, _: &[Oid]) {}
     fn portal_suspended(&mut self) {}
-    fn notification(&mut self, _: i32, _: &str, _: &str) {}
+    fn notification(&mut self, _: i32, _: &str, _: &str) -> PgResult<()> {
+        Ok(())
+    }
 }

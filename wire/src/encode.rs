@@ -249,8 +249,14 @@ pub fn put_cstring(buffer: &mut BytesMut, text: &str) {
     buffer.extend_from_slice(&[0]);
 }
 
-/// Like [`put_cstring`], but in the client's encoding. Sending a name or a message must not fail, so characters that
-/// the encoding lacks become `?`.
+/// Fails with `22P05` if the encoding lacks a character of the text.
+#[inline]
+fn check_encodable(text: &str, encoding: Encoding) -> PgResult<()> {
+    if encoding.needs_conversion() { encoding.encode_tail_in_place(&mut text.into(), 0) } else { Ok(()) }
+}
+
+/// Like [`put_cstring`], but in the client's encoding. Sending a message must not fail, so characters that the encoding
+/// lacks become `?`.
 #[inline]
 fn put_text(buffer: &mut BytesMut, text: &str, encoding: Encoding) {
     if !encoding.needs_conversion() {
@@ -311,7 +317,8 @@ impl<D: ResponseSink, R: CopyDataSource> Client for ResponseBuffer<D, R> {
         }
     }
 
-    fn row_description(&mut self, columns: &[OutputColumn]) {
+    fn row_description(&mut self, columns: &[OutputColumn]) -> PgResult<()> {
+        columns.iter().try_for_each(|column| check_encodable(&column.name, self.encoding))?;
         self.put_message(b'T', |buffer| {
             buffer.extend_from_slice(&(columns.len() as i16).to_be_bytes());
             for column in columns {
@@ -326,16 +333,18 @@ impl<D: ResponseSink, R: CopyDataSource> Client for ResponseBuffer<D, R> {
                 buffer.extend_from_slice(&fields);
             }
         });
+        Ok(())
     }
 
-    fn send_reusable_row_description(&mut self, columns: &Arc<[OutputColumn]>) {
+    fn send_reusable_row_description(&mut self, columns: &Arc<[OutputColumn]>) -> PgResult<()> {
         if let Some(known) =
             self.cached_descriptions.iter().rfind(|known| Arc::ptr_eq(&known.columns, columns))
         {
-            return self.pending.lock().buffer.extend_from_slice(&known.message);
+            self.pending.lock().buffer.extend_from_slice(&known.message);
+            return Ok(());
         }
         let start = self.pending.lock().buffer.len();
-        self.row_description(columns);
+        self.row_description(columns)?;
         let message = &self.pending.lock().buffer[start..];
         if message.len() <= MAX_CACHED_DESCRIPTION_BYTES {
             if self.cached_descriptions.len() == MAX_CACHED_DESCRIPTIONS {
@@ -344,6 +353,7 @@ impl<D: ResponseSink, R: CopyDataSource> Client for ResponseBuffer<D, R> {
             self.cached_descriptions
                 .push(CachedRowDescription { columns: columns.clone(), message: message.into() });
         }
+        Ok(())
     }
 
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()> {
@@ -473,12 +483,14 @@ impl<D: ResponseSink, R: CopyDataSource> Client for ResponseBuffer<D, R> {
         self.put_empty_message(b'c');
     }
 
-    fn notification(&mut self, process_id: i32, channel: &str, payload: &str) {
+    fn notification(&mut self, process_id: i32, channel: &str, payload: &str) -> PgResult<()> {
+        [channel, payload].into_iter().try_for_each(|text| check_encodable(text, self.encoding))?;
         self.put_message(b'A', |buffer| {
             buffer.put_i32(process_id);
             put_text(buffer, channel, self.encoding);
             put_text(buffer, payload, self.encoding);
         });
+        Ok(())
     }
 }
 

@@ -310,3 +310,14 @@ fn a_local_lock_timeout_ends_with_its_transaction() {
         assert_eq!(query_summary(&mut client, "SELECT pg_advisory_lock(1)"), "55P03");
     }
 }
+
+#[test]
+fn names_and_notifications_that_the_client_encoding_lacks_are_errors() {
+    let server = start("unencodable", &[]);
+    let mut client = RawClient::open_session(server.port);
+    client.query("SET client_encoding = latin1; LISTEN c");
+    assert_eq!(run(&mut client, br#"SELECT 1 AS U&"\0436""#, 0, &[]), "22P05");
+    assert!(client.send(b'Q', b"SELECT pg_notify('c', chr(1078))\0"));
+    let last = client.read_until_closed().pop().expect("an error ends the session");
+    assert_eq!([b'S', b'C'].map(|name| last.error_field(name)), [Some("FATAL".into()), Some("22P05".into())]);
+}

@@ -283,7 +283,7 @@ impl Session {
         match self.portal_formats.as_ref().filter(|_| self.state.modes.call_depth.get() == 0) {
             Some(formats) => with_formats(columns, formats),
             None => {
-                client.row_description(columns);
+                client.row_description(columns)?;
                 Ok(columns.clone())
             }
         }
@@ -395,8 +395,7 @@ impl Session {
                 return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
             }
             client.parameter_description(&prepared.param_types);
-            describe_columns(columns.as_deref(), client);
-            Ok(())
+            describe_columns(columns.as_deref(), client)
         });
         self.finish_extended_command(described, "", client)
     }
@@ -406,23 +405,26 @@ impl Session {
     /// # Errors
     /// Same as [`Session::parse`].
     pub fn describe_portal(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
-        let utility = match self.portals.get(name) {
+        let described = match self.portals.get(name) {
             Some(portal) if portal.planned_statement.is_some() => {
-                match portal.prepared.returns_rows() {
+                Some(match portal.prepared.returns_rows() {
                     true => client.send_reusable_row_description(&portal.columns),
-                    false => client.no_data(),
-                }
-                return Ok(());
+                    false => describe_columns(None, client),
+                })
             }
-            portal => portal.map(|portal| (portal.prepared.clone(), portal.formats.clone())),
+            _ => None,
         };
+        if let Some(described) = described {
+            return self.finish_extended_command(described, "", client);
+        }
+        let utility = self.portals.get(name).map(|portal| (portal.prepared.clone(), portal.formats.clone()));
         let columns = match utility {
             None => self.with_cursor_for_portal(name, |cursor| Some(cursor.columns.clone())),
             Some((prepared, formats)) => self
                 .result_columns(&prepared)
                 .and_then(|columns| columns.map(|columns| with_formats(&columns, &formats)).transpose()),
         };
-        let described = columns.map(|columns| describe_columns(columns.as_deref(), client));
+        let described = columns.and_then(|columns| describe_columns(columns.as_deref(), client));
         self.finish_extended_command(described, "", client)
     }
 
@@ -494,9 +496,10 @@ fn may_end_failed_block(statement: &Statement) -> bool {
     )
 }
 
-fn describe_columns(columns: Option<&[OutputColumn]>, client: &mut dyn Client) {
+fn describe_columns(columns: Option<&[OutputColumn]>, client: &mut dyn Client) -> PgResult<()> {
     match columns {
-        Some(columns) => client.row_description(columns),
+        Some(columns) => client.row_description(columns)?,
         None => client.no_data(),
     }
+    Ok(())
 }

@@ -276,18 +276,21 @@ impl Session {
 
     /// Sends the client the next batch of notifications before `end`. Returns false if there were none left. The caller
     /// writes out each batch before requesting the next, so that no listener holds a copy of the whole queue.
-    pub fn deliver_notifications(&self, end: QueuePosition, client: &mut dyn Client) -> bool {
+    ///
+    /// # Errors
+    /// A FATAL `22P05` if the client's encoding cannot represent a notification, which would otherwise be lost.
+    pub fn deliver_notifications(&self, end: QueuePosition, client: &mut dyn Client) -> PgResult<bool> {
         let batch = self
             .instance
             .notifications
             .with_queue(|queue| queue.read(self.process_id(), end, DELIVERY_BATCH_BYTES));
-        for (channel, notification) in &batch {
+        let sent = batch.iter().try_for_each(|(channel, notification)| {
             self.info.backend.depend_on_commit(notification.commit_lsn);
-            client.notification(notification.sender_pid, channel, &notification.payload);
-        }
+            client.notification(notification.sender_pid, channel, &notification.payload)
+        });
         let has_delivered = !batch.is_empty();
         memory::without_memory_accounting(|| drop(batch));
-        has_delivered
+        sent.map(|()| has_delivered).map_err(|error| error.with_severity(Severity::Fatal))
     }
 }
 

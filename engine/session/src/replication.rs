@@ -152,7 +152,7 @@ impl Session {
         row: &[Datum],
         client: &mut dyn Client,
     ) -> PgResult<()> {
-        client.row_description(columns);
+        client.row_description(columns)?;
         client.data_row(columns, row, &StatementScope::with_latest_snapshot(self.tx())?.env())
     }
 

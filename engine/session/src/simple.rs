@@ -251,7 +251,7 @@ impl Session {
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), BoundParams::default())?;
         let columns = &planned.columns;
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
-            client.send_reusable_row_description(columns);
+            client.send_reusable_row_description(columns)?;
         }
         let tag = match planned.plan.rule_generated_plans.is_some() && columns.is_empty() {
             true => self.tx().run_rule_actions(scope, &planned.plan, params, client)?,
@@ -286,11 +286,11 @@ impl Session {
                 // Send the row description before the rows, but only once SHOW is known to succeed.
                 self.transaction_block.check_not_failed()?;
                 self.check_show_will_succeed(name.as_deref())?;
-                client.row_description(&crate::show::result_columns(name.as_deref()));
+                client.row_description(&crate::show::result_columns(name.as_deref()))?;
             }
             if let UtilityStatement::Explain(explain) = &**utility {
                 self.transaction_block.check_not_failed()?;
-                client.row_description(&crate::explain::result_columns(explain));
+                client.row_description(&crate::explain::result_columns(explain))?;
             }
             let frame =
                 self.tx().begin_utility_audit(utility, self.audited_text(own), BoundParams::default());

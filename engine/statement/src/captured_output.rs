@@ -37,8 +37,9 @@ impl CapturedOutput {
 }
 
 impl Client for CapturedOutput {
-    fn row_description(&mut self, columns: &[OutputColumn]) {
+    fn row_description(&mut self, columns: &[OutputColumn]) -> PgResult<()> {
         self.columns = columns.to_vec();
+        Ok(())
     }
 
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], _: &dyn Env) -> PgResult<()> {
@@ -80,5 +81,7 @@ impl Client for CapturedOutput {
     fn portal_suspended(&mut self) {}
     fn copy_out(&mut self, _: Format, _: usize) {}
     fn copy_done(&mut self) {}
-    fn notification(&mut self, _: i32, _: &str, _: &str) {}
+    fn notification(&mut self, _: i32, _: &str, _: &str) -> PgResult<()> {
+        Ok(())
+    }
 }

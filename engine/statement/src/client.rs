@@ -55,12 +55,12 @@ pub enum CopyReadResult {
 pub trait Client {
     /// Sets the encoding of subsequent text. In-process clients ignore this and take text unconverted.
     fn set_encoding(&mut self, _encoding: Encoding) {}
-    /// Sends the description of the rows that follow.
-    fn row_description(&mut self, columns: &[OutputColumn]);
+    /// Sends the description of the rows that follow. Fails if the client's encoding cannot represent a name.
+    fn row_description(&mut self, columns: &[OutputColumn]) -> PgResult<()>;
     /// Like [`Client::row_description`], for the columns of a plan or prepared statement, which are likely to be sent
     /// again.
-    fn send_reusable_row_description(&mut self, columns: &std::sync::Arc<[OutputColumn]>) {
-        self.row_description(columns);
+    fn send_reusable_row_description(&mut self, columns: &std::sync::Arc<[OutputColumn]>) -> PgResult<()> {
+        self.row_description(columns)
     }
     /// Sends one row. Fails if a type's output function fails or the connection is lost.
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()>;
@@ -121,6 +121,7 @@ pub trait Client {
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()>;
     /// Reports the end of the COPY data.
     fn copy_done(&mut self);
-    /// Delivers a notification from the session with this process ID.
-    fn notification(&mut self, process_id: i32, channel: &str, payload: &str);
+    /// Delivers a notification from the session with this process ID. Fails if the client's encoding cannot
+    /// represent it.
+    fn notification(&mut self, process_id: i32, channel: &str, payload: &str) -> PgResult<()>;
 }

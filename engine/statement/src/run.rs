@@ -47,8 +47,7 @@ impl Transaction<'_> {
             execution.run_rule_plans(context, &mut |selected| match selected {
                 RuleSelectOutput::Start(action) => {
                     columns = output_columns(scope, action)?;
-                    client.row_description(&columns);
-                    Ok(())
+                    client.row_description(&columns)
                 }
                 RuleSelectOutput::Row(row) => client.data_row(&columns, row, context.env),
             })

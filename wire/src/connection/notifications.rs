@@ -9,7 +9,7 @@ use redoubt_session::QueuePosition;
 impl<S: Transport> Connection<S> {
     /// Sends an idle client the pending notifications that precede queue position `end`.
     pub(super) async fn send_notifications(&mut self, end: QueuePosition) -> PgResult<()> {
-        while self.session.deliver_notifications(end, &mut self.output) {
+        while self.session.deliver_notifications(end, &mut self.output)? {
             self.flush().await?;
         }
         Ok(())
@@ -19,7 +19,7 @@ impl<S: Transport> Connection<S> {
     /// the rows of a long result.
     #[cold]
     pub(super) fn append_notifications(&mut self, end: QueuePosition) -> PgResult<()> {
-        while self.session.deliver_notifications(end, &mut self.output) {
+        while self.session.deliver_notifications(end, &mut self.output)? {
             if self.output.pending_bytes() >= MAX_RETAINED_BUFFER_BYTES {
                 self.output.flush_blocking()?;
             }

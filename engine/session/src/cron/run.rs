@@ -94,7 +94,10 @@ impl Client for LastResultClient {
         Err(PgError::unsupported("COPY TO STDOUT in a job"))
     }
 
-    fn row_description(&mut self, _: &[OutputColumn]) {}
+    fn row_description(&mut self, _: &[OutputColumn]) -> PgResult<()> {
+        Ok(())
+    }
+
     fn empty_query(&mut self) {}
     fn parameter_status(&mut self, _: &str, _: &str) {}
     fn parse_complete(&mut self) {}
@@ -105,5 +108,7 @@ impl Client for LastResultClient {
     fn portal_suspended(&mut self) {}
     fn copy_out(&mut self, _: Format, _: usize) {}
     fn copy_done(&mut self) {}
-    fn notification(&mut self, _: i32, _: &str, _: &str) {}
+    fn notification(&mut self, _: i32, _: &str, _: &str) -> PgResult<()> {
+        Ok(())
+    }
 }
