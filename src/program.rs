@@ -12,6 +12,8 @@ use std::sync::{Arc, OnceLock};
 static VERSION: OnceLock<&str> = OnceLock::new();
 /// The environment variable that is set in a process that has re-executed itself.
 const RESTARTED_ENV_VAR: &str = "REDOUBT_RESTARTED";
+/// Set for the instance that the supervisor starts to end a pause, until that instance restarts itself.
+pub(crate) const ENDS_PAUSE_ENV_VAR: &str = "REDOUBT_ENDS_PAUSE";
 
 pub(crate) fn set_version(version: &'static str) {
     VERSION.set(version).expect("a process runs one command line");
@@ -32,6 +34,7 @@ pub(crate) fn re_exec_with_stdin(input: Stdio) -> Result<()> {
     let mut next_run = Command::new(binary_path()?);
     crate::signals::preserve_stop_across_exec(&mut next_run)?;
     let _blocked = crate::signals::preserve_reload_across_exec();
+    next_run.env_remove(ENDS_PAUSE_ENV_VAR);
     let error = next_run.args(std::env::args_os().skip(1)).env(RESTARTED_ENV_VAR, "1").stdin(input).exec();
     Err(format!("could not start again: {error}").into())
 }

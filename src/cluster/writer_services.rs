@@ -55,7 +55,8 @@ impl WriterServices {
         volume.wait_durable_blocking(engine.txns().last_commit_lsn())?;
         instance.start_autovacuum().map_err(Error::ThreadSpawn)?;
         instance.start_subscriptions().map_err(Error::ThreadSpawn)?;
-        instance.start_cron().map_err(Error::ThreadSpawn)?;
+        let ends_pause = std::env::var_os(crate::program::ENDS_PAUSE_ENV_VAR).is_some();
+        instance.start_cron(ends_pause).map_err(Error::ThreadSpawn)?;
         if instance.cluster().is_some() {
             reload::reload_archive_settings(start, instance);
         }

@@ -90,6 +90,7 @@ pub(crate) fn run(server_options: &ServerOptions, has_other_machines: bool) -> R
         pending_starts: Vec::new(),
         backoffs: BTreeMap::new(),
         was_writer_ready: has_other_machines,
+        is_paused: false,
         is_new_cluster: found != DirectoryState::HasCluster,
         router: router.context("could not start the router")?,
     };
@@ -161,6 +162,8 @@ struct Supervisor<'a> {
     backoffs: BTreeMap<String, (Duration, Instant)>,
     /// Whether a writer has ever been ready. Until one has, a member's failure is treated as a configuration error.
     was_writer_ready: bool,
+    /// Whether the cluster has paused, and no instance has been started since.
+    is_paused: bool,
     is_new_cluster: bool,
     router: Option<RouterHandle>,
 }
@@ -172,6 +175,8 @@ impl Supervisor<'_> {
             SupervisedMember::Writer => writer_arguments(self.server_options),
             SupervisedMember::Instance(id) => instance_arguments(self.server_options, id),
         };
+        let ends_pause =
+            matches!(member, SupervisedMember::Instance(_)) && std::mem::take(&mut self.is_paused);
         let binary = &self.binary;
         let shown: Vec<String> = arguments.iter().map(|argument| shell_quote(argument)).collect();
         tracing::info!("{member}: {} {}", shell_quote(&binary.display().to_string()), shown.join(" "));
@@ -179,6 +184,7 @@ impl Supervisor<'_> {
         let spawned = Command::new(binary)
             .args(arguments)
             .arg("--owned")
+            .envs(ends_pause.then_some((program::ENDS_PAUSE_ENV_VAR, "1")))
             // The pipe stays open while this process lives, so a member stops if its supervisor dies.
             .stdin(Stdio::piped())
             // A Ctrl-C should reach only this process, which stops the members in the right order.
@@ -306,6 +312,7 @@ impl Supervisor<'_> {
     /// Stops the instances that should not be running, and schedules a start for those that are missing.
     fn apply_desired_instances(&mut self, wanted: &DesiredInstances) {
         let mut missing = wanted.lock().clone();
+        self.is_paused |= missing.is_empty();
         for (member, child) in &mut self.running_members {
             if matches!(member, SupervisedMember::Instance(id) if !missing.remove(id)) {
                 drop(child.stdin.take());

@@ -24,29 +24,31 @@ fn an_extension_from_files_works_on_a_reader_and_is_updated_there_after_a_failov
     cluster.connect_reader().assert_result(checked, "20||0");
 }
 
-/// Checks that a scheduled job takes effect exactly once when the writer dies. Three job runs are interrupted: one
+/// Checks that a scheduled job takes effect at most once when the writer dies. Three job runs are interrupted: one
 /// before it commits, one after it commits but before the run is recorded, and one between two of its commits.
 #[test]
-fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
+fn job_runs_are_neither_repeated_nor_made_up_after_a_failover() {
     let cluster = Cluster::start(1, &[PRELOAD_CRON_SETTING]);
     let mut gate = cluster.connect_writer().with_setup_sql("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
     gate.run("CREATE EXTENSION pg_cron; CREATE TABLE t (job int)");
-    // The schedule is half a year away, and its last run is made to look interrupted.
+    // The schedule is half a year away, and its last run is made due again.
     gate.run(
         "SELECT cron.schedule('0 0 1 ' || extract(month FROM now() + '6 months') || ' *', command) FROM unnest(ARRAY[
             'INSERT INTO t VALUES (1); SELECT pg_advisory_lock_shared(1)',
             'INSERT INTO t VALUES (2); SELECT pg_advisory_lock_shared(2)',
-            'BEGIN; INSERT INTO t VALUES (3); COMMIT; SELECT pg_advisory_lock_shared(1)']) command;
-         INSERT INTO cron.job_progress (jobid, schedule, done_until, attempts)
-            SELECT jobid, schedule, now() - interval '3 years', 1 FROM cron.job",
+            'BEGIN; INSERT INTO t VALUES (3); COMMIT; SELECT pg_advisory_lock_shared(1)']) command",
+    );
+    wait_for(&cluster, "SELECT count(*) FROM cron.job_progress", "3");
+    gate.run(
+        "SELECT cron.alter_job(1, active => true); UPDATE cron.job_progress SET done_until = now() - interval '1 year'",
     );
     wait_for(&cluster, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted", "3");
     gate.run("BEGIN; LOCK cron.job_progress IN SHARE MODE; SELECT pg_advisory_unlock(2)");
     wait_for(&cluster, "TABLE t ORDER BY 1", "2\n3");
     cluster.kill("instance-1");
     let runs = "SELECT jobid, status FROM cron.job_run_details ORDER BY jobid, runid";
-    wait_for(&cluster, runs, "1|failed\n1|succeeded\n2|succeeded\n3|failed");
-    cluster.connect_writer().assert_result("TABLE t ORDER BY 1", "1\n2\n3");
+    wait_for(&cluster, runs, "1|failed\n2|succeeded\n3|failed");
+    cluster.connect_writer().assert_result("TABLE t ORDER BY 1", "2\n3");
 
     // A planned failover does not wait for a job.
     cluster.wait_for_readers();
@@ -56,9 +58,12 @@ fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
          UPDATE cron.job_progress SET done_until = now() - interval '1 year' WHERE jobid = 1",
     );
     wait_for(&cluster, "SELECT count(*) FROM cron.job_run_details WHERE status = 'running'", "1");
+    let before = cluster.connect_writer().run("SELECT now()");
     assert!(cluster.run("ctl failover").ends_with("is the writer"));
-    wait_for(&cluster, runs, "1|failed\n1|succeeded\n1|failed\n1|succeeded\n2|succeeded\n3|failed");
-    cluster.connect_writer().assert_result("TABLE t ORDER BY 1", "1\n2\n3\n4");
+    wait_for(&cluster, runs, "1|failed\n1|failed\n2|succeeded\n3|failed");
+    let mut writer = cluster.connect_writer();
+    writer.assert_result("TABLE t ORDER BY 1", "2\n3");
+    writer.assert_result(&format!("SELECT bool_and(done_until > '{before}') FROM cron.job_progress"), "t");
 }
 
 #[test]

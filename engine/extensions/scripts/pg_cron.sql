@@ -46,8 +46,7 @@ CREATE TABLE cron.job_progress (
     -- The run under way, and its transaction if it has only one.
     runid int8,
     started timestamptz,
-    xid int8,
-    attempts int4 NOT NULL DEFAULT 0
+    xid int8
 );
 
 SELECT pg_extension_config_dump(kept, '')

@@ -26,7 +26,7 @@ const STACK_BYTES: usize = 16 << 20;
 const TICK_INTERVAL_US: i64 = 200_000;
 /// How long the scheduler waits after it could not read or write the `pg_cron` tables.
 const RETRY_DELAY_US: i64 = 5_000_000;
-/// How late a run can still start, if it was missed in a failover, a pause or a jump of the clock.
+/// How late a run can still start, if it was missed in a pause or a jump of the clock.
 const MAX_MISSED_RUN_AGE_US: i64 = 60_000_000;
 /// If the clock advances by less than this between two ticks, every run that was due meanwhile still takes place.
 const MIN_CLOCK_JUMP_US: i64 = 300_000_000;
@@ -43,6 +43,8 @@ struct SchedulerState {
     /// When the scheduler next reads the job tables.
     next_read_us: Option<i64>,
     retry_not_before_us: i64,
+    /// Runs that were due before this time are skipped, including those that a restore or a backtrack has undone.
+    schedules_start_us: i64,
     /// The wall-clock time at the last tick.
     last_tick_us: i64,
     is_reading_jobs: bool,
@@ -82,16 +84,24 @@ impl SchedulerState {
 impl Instance {
     /// Starts the scheduler if `shared_preload_libraries` includes `pg_cron`. Only a writer has a scheduler.
     ///
+    /// As in pg_cron, runs that were due while there was no writer are skipped. A paused cluster counts as running, so
+    /// a writer that `ends_pause` starts the runs for which it is late.
+    ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
-    pub fn start_cron(self: &Arc<Self>) -> std::io::Result<()> {
+    pub fn start_cron(self: &Arc<Self>, ends_pause: bool) -> std::io::Result<()> {
         if !self.settings().preloads_library("pg_cron") {
             return Ok(());
         }
         let modifying_xids =
             self.shared.engine.txns().prepared_transactions().iter().map(|prepared| prepared.xid).collect();
-        *self.cron.state.lock() =
-            SchedulerState { next_read_us: Some(0), modifying_xids, ..SchedulerState::default() };
+        let schedules_start_us = if ends_pause { i64::MIN } else { now_us() };
+        *self.cron.state.lock() = SchedulerState {
+            next_read_us: Some(0),
+            schedules_start_us,
+            modifying_xids,
+            ..SchedulerState::default()
+        };
         let instance = Arc::downgrade(self);
         let body = move || {
             while let Some(instance) = instance.upgrade().filter(|instance| !instance.is_stopping()) {
@@ -148,13 +158,15 @@ impl Instance {
         let launches = settings.bool(Parameter::CronLaunchActiveJobs);
         let state = self.cron.state.lock();
         let (has_read, has_clock_jumped) = (state.has_read_jobs, state.has_clock_jumped);
+        let now = now_us();
+        let start_us = state.schedules_start_us.clamp(now - MAX_MISSED_RUN_AGE_US, now);
         drop(state);
         let jobs = tables::with_cron_transaction(self, |tx| {
             tables::resolve_orphaned_runs(tx, |job| running.contains_key(&job))?;
             if !has_read {
-                tables::skip_missed_runs(tx, self.start_of_schedules_us(), |_| true)?;
+                tables::skip_missed_runs(tx, start_us, |_| true)?;
             } else if has_clock_jumped {
-                let until_us = now_us() - MAX_MISSED_RUN_AGE_US;
+                let until_us = now - MAX_MISSED_RUN_AGE_US;
                 tables::skip_missed_runs(tx, until_us, |schedule| !schedule.has_fixed_time_of_day())?;
             }
             tables::reset_future_job_progress(tx)?;
@@ -191,16 +203,6 @@ impl Instance {
             self.launch_job(job, due_us)?;
         }
         Ok(None)
-    }
-
-    /// Returns the time up to which a new writer skips the missed runs. As in pg_cron, a run that was due before the
-    /// server started is skipped. That includes the runs that a restore or a backtrack has undone. A promoted reader was
-    /// running during the failover, and a cluster that can pause counts as running, so these make up for recent runs.
-    fn start_of_schedules_us(&self) -> i64 {
-        let now_us = now_us();
-        let can_pause = self.settings().int(Parameter::PauseAfter) > 0;
-        let started_us = if can_pause { i64::MIN } else { self.started_us() };
-        started_us.clamp(now_us - MAX_MISSED_RUN_AGE_US, now_us)
     }
 
     fn launch_job(self: &Arc<Self>, job: Job, due_us: i64) -> PgResult<()> {

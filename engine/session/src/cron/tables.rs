@@ -17,8 +17,6 @@ use redoubt_txn::{Xid, XidState};
 use std::sync::Arc;
 
 const BOOTSTRAP_SUPERUSER: Oid = 10;
-/// The maximum number of attempts at one run, so that a job that crashes the server is not restarted forever.
-const MAX_ATTEMPTS: i32 = 3;
 
 pub(super) struct Job {
     pub id: i64,
@@ -133,8 +131,7 @@ pub(super) fn read_jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job
     query(tx, SELECT_JOBS_SQL, &[])?.iter().map(job).collect()
 }
 
-/// Skips the runs that were due up to `until_us`, for the schedules that `is_affected` selects. An interrupted run stays
-/// due.
+/// Skips the runs that were due up to `until_us`, for the schedules that `is_affected` selects.
 pub(super) fn skip_missed_runs(
     tx: Transaction<'_>,
     until_us: i64,
@@ -142,7 +139,7 @@ pub(super) fn skip_missed_runs(
 ) -> PgResult<()> {
     const SELECT_BEHIND_SQL: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE done_until < $1";
     const SKIP_MISSED_RUNS_SQL: &str = "UPDATE cron.job_progress
-        SET done_until = CASE WHEN attempts = 0 THEN greatest(done_until, $2) ELSE done_until END,
+        SET done_until = greatest(done_until, $2),
             started = CASE WHEN runid IS NULL THEN started ELSE greatest(started, $2) END
         WHERE jobid = $1";
     for row in query(tx, SELECT_BEHIND_SQL, &[Datum::TimestampTz(until_us)])? {
@@ -176,7 +173,7 @@ pub(super) fn reset_future_job_progress(tx: Transaction<'_>) -> PgResult<()> {
 /// run ID.
 ///
 /// A run counts only for its own time, so the times that pass while it runs each get a run afterwards. An interval
-/// counts from the start of the run instead. So does a repeated attempt, which may follow a long stop.
+/// counts from the start of the run instead.
 pub(super) fn begin_run(
     tx: Transaction<'_>,
     job: &Job,
@@ -185,8 +182,8 @@ pub(super) fn begin_run(
     xid: Option<Xid>,
 ) -> PgResult<Option<i64>> {
     const MARK_STARTED_SQL: &str = "UPDATE cron.job_progress
-        SET runid = nextval('cron.runid_seq'), xid = $3::int8, attempts = attempts + 1,
-            started = CASE WHEN $4 OR attempts > 0 THEN greatest(now(), $2) ELSE $2 END
+        SET runid = nextval('cron.runid_seq'), xid = $3::int8,
+            started = CASE WHEN $4 THEN greatest(now(), $2) ELSE $2 END
         WHERE jobid = $1 AND runid IS NULL AND done_until < $2 AND (SELECT active FROM cron.job WHERE jobid = $1)
         RETURNING runid";
     const UPDATE_RUN_DETAILS_SQL: &str =
@@ -209,14 +206,10 @@ pub(super) fn begin_run(
 
 pub(super) fn end_run(tx: Transaction<'_>, run: i64, outcome: &RunOutcome) -> PgResult<()> {
     const MARK_DONE_SQL: &str =
-        "UPDATE cron.job_progress SET runid = NULL, done_until = started, attempts = 0 WHERE runid = $1";
-    query(tx, MARK_DONE_SQL, &[Datum::Int8(run)])?;
-    log_outcome(tx, run, outcome)
-}
-
-fn log_outcome(tx: Transaction<'_>, run: i64, outcome: &RunOutcome) -> PgResult<()> {
+        "UPDATE cron.job_progress SET runid = NULL, done_until = started WHERE runid = $1";
     const UPDATE_RUN_DETAILS_SQL: &str =
         "UPDATE cron.job_run_details SET status = $2, return_message = $3, end_time = now() WHERE runid = $1";
+    query(tx, MARK_DONE_SQL, &[Datum::Int8(run)])?;
     let (status, message) = match outcome {
         RunOutcome::Succeeded(message) => ("succeeded", message),
         RunOutcome::Failed(message) => ("failed", message),
@@ -225,11 +218,11 @@ fn log_outcome(tx: Transaction<'_>, run: i64, outcome: &RunOutcome) -> PgResult<
         .map(drop)
 }
 
-/// Resolves the job runs that are recorded as started but that no thread is executing. A run that is known to have
-/// changed nothing becomes due again.
+/// Resolves the job runs that are recorded as started but that no thread is executing. A run has failed unless it
+/// is known to have committed. As in pg_cron, it is not repeated.
 pub(super) fn resolve_orphaned_runs(tx: Transaction<'_>, is_running: impl Fn(i64) -> bool) -> PgResult<()> {
     const SELECT_STARTED_RUNS_SQL: &str =
-        "SELECT jobid, runid, xid, attempts FROM cron.job_progress WHERE runid IS NOT NULL";
+        "SELECT jobid, runid, xid FROM cron.job_progress WHERE runid IS NOT NULL";
     let failed = RunOutcome::Failed("server restarted".into());
     for row in query(tx, SELECT_STARTED_RUNS_SQL, &[])? {
         if is_running(row[0].as_int8()?) {
@@ -238,10 +231,6 @@ pub(super) fn resolve_orphaned_runs(tx: Transaction<'_>, is_running: impl Fn(i64
         let (run, xid) = (row[1].as_int8()?, row[2].as_int8().ok().map(|xid| Xid::new(xid.cast_unsigned())));
         match xid.map(|xid| tx.session_info.shared.engine.txns().xid_state_blocking(xid)).transpose()? {
             Some(XidState::Committed(_)) => end_run(tx, run, &RunOutcome::Succeeded("COMMIT".into()))?,
-            Some(XidState::Aborted) if row[3].as_int4()? < MAX_ATTEMPTS => {
-                query(tx, "UPDATE cron.job_progress SET runid = NULL WHERE runid = $1", &[Datum::Int8(run)])?;
-                log_outcome(tx, run, &failed)?;
-            }
             _ => end_run(tx, run, &failed)?,
         }
     }
