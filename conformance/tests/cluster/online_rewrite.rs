@@ -71,6 +71,27 @@ fn read_committed_on_a_reader_sees_new_commits_after_the_swap() {
 }
 
 #[test]
+fn the_workers_of_a_dump_on_a_reader_see_the_table_that_their_leader_has_locked() {
+    const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ";
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster
+        .connect_writer()
+        .with_setup_sql("SET synchronous_commit = remote_apply")
+        .with_setup_sql(SETUP_SQL);
+    let mut leader = cluster.connect_reader().with_setup_sql(BEGIN);
+    let snapshot = leader.run("SELECT pg_export_snapshot(); LOCK t IN ACCESS SHARE MODE");
+    let start_worker = || {
+        cluster.connect_reader().with_setup_sql(&format!("{BEGIN}; SET TRANSACTION SNAPSHOT '{snapshot}'"))
+    };
+    let early = start_worker();
+    writer.run("ALTER TABLE CONCURRENTLY t ALTER id TYPE text USING 'no. ' || id");
+    for mut worker in [early, start_worker()] {
+        worker.assert_result("SELECT id FROM t WHERE v = '1'", "1");
+        worker.assert_result("COMMIT; SELECT id FROM t WHERE v = '1'", "no. 1");
+    }
+}
+
+#[test]
 fn a_failover_during_a_rewrite_leaves_the_old_table() {
     let cluster = Cluster::start(1, &[]);
     let mut user =

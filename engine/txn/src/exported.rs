@@ -114,6 +114,7 @@ impl Txn {
                 .copy_for_backend(self.backend(), self.command(), temporary)
                 .with_conflict_tracking(serial),
         );
+        self.share_pinned_snapshot_of(&found.snapshot.shared.backend);
         Ok(())
     }
 }

@@ -100,10 +100,20 @@ impl TxnManager {
                 on_wait(&holders.map(|holder| holder.pid()).collect::<Vec<_>>());
             }
         }
+        let (mut users, before_swap) =
+            (Vec::new(), |user: &Arc<Backend>| self.snapshot_without_waiting(user, CommandId::FIRST));
         for &tag in &effects.swapped {
             locks.seize(&backend, tag, |user| {
-                user.pinned_snapshot.pin(self.snapshot_without_waiting(user, CommandId::FIRST), vdl)
+                user.pinned_snapshot.pin_if(|_| true, before_swap(user), vdl);
+                users.push(user.id());
             });
+        }
+        // The workers of a parallel dump rely on their leader's locks.
+        let follows_user = |pin: &PinState| pin.exporter.is_some_and(|exporter| users.contains(&exporter));
+        for other in if users.is_empty() { Vec::new() } else { self.backends() } {
+            if follows_user(&other.pinned_snapshot.state.lock()) {
+                other.pinned_snapshot.pin_if(follows_user, before_swap(&other), vdl);
+            }
         }
         ReplayLockGuard { txns: self.clone(), backend, vdl }
     }
@@ -116,15 +126,26 @@ impl TxnManager {
 #[derive(Default)]
 pub(crate) struct PinnedSnapshot {
     is_set: AtomicBool,
+    has_exporter: AtomicBool,
+    state: Mutex<PinState>,
+}
+
+#[derive(Default)]
+struct PinState {
     /// The snapshot, and the LSN from which on new snapshots see every rewrite that it was pinned for.
-    snapshot: Mutex<Option<(Snapshot, Lsn)>>,
+    pinned: Option<(Snapshot, Lsn)>,
+    /// The backend whose snapshot the transaction has imported. The two are pinned together.
+    exporter: Option<BackendId>,
 }
 
 impl PinnedSnapshot {
-    fn pin(&self, snapshot: Snapshot, swap_lsn: Lsn) {
-        let mut pinned = self.snapshot.lock();
-        pinned.get_or_insert((snapshot, swap_lsn)).1 = swap_lsn;
-        self.is_set.store(true, Ordering::SeqCst);
+    fn pin_if(&self, is_wanted: impl FnOnce(&PinState) -> bool, snapshot: Snapshot, swap_lsn: Lsn) {
+        let mut state = self.state.lock();
+        if is_wanted(&state) {
+            let (_, last_swap_lsn) = state.pinned.get_or_insert((snapshot, swap_lsn));
+            *last_swap_lsn = swap_lsn.max(*last_swap_lsn);
+            self.is_set.store(true, Ordering::SeqCst);
+        }
     }
 
     #[inline]
@@ -132,27 +153,30 @@ impl PinnedSnapshot {
         if !self.is_set.load(Ordering::SeqCst) {
             return fresh;
         }
-        let pinned = self.snapshot.lock();
-        let pinned = pinned.as_ref().filter(|(pinned, _)| pinned.database() == fresh.database());
+        let state = self.state.lock();
+        let pinned = state.pinned.as_ref().filter(|(pinned, _)| pinned.database() == fresh.database());
         pinned.map(|(pinned, _)| pinned.with_command(fresh.command())).unwrap_or(fresh)
     }
 
     /// Called when the transaction has released its locks, after which nothing can be pinned for it.
     #[inline]
     pub(crate) fn release(&self) {
-        if self.is_set.load(Ordering::SeqCst) {
+        if self.is_set.load(Ordering::SeqCst) || self.has_exporter.load(Ordering::Relaxed) {
             self.release_if(|_| true);
         }
     }
 
     #[cold]
-    fn release_if(&self, is_due: impl FnOnce(Lsn) -> bool) {
-        let mut pinned = self.snapshot.lock();
-        let released = pinned.take_if(|(_, swap_lsn)| is_due(*swap_lsn));
-        self.is_set.store(pinned.is_some(), Ordering::SeqCst);
-        // Dropping a snapshot takes another lock.
-        drop(pinned);
-        drop(released);
+    fn release_if(&self, is_due: impl FnOnce(&PinState) -> bool) {
+        let mut state = self.state.lock();
+        if is_due(&state) {
+            self.is_set.store(false, Ordering::SeqCst);
+            self.has_exporter.store(false, Ordering::Relaxed);
+            let released = std::mem::take(&mut *state);
+            // Dropping a snapshot takes another lock.
+            drop(state);
+            drop(released);
+        }
     }
 }
 
@@ -180,7 +204,21 @@ impl crate::Txn {
         if pinned.is_set.load(Ordering::SeqCst) && self.isolation() == Isolation::ReadCommitted && is_idle() {
             // Until the swap is visible, the next statement would be planned for the old table.
             let vdl = self.manager().inner.space.pool().vdl();
-            pinned.release_if(|swap_lsn| swap_lsn <= vdl);
+            pinned.release_if(|state| state.pinned.as_ref().is_some_and(|(_, swap_lsn)| *swap_lsn <= vdl));
+        }
+    }
+
+    /// Called when the transaction imports a snapshot of `exporter`, so that both see the same definitions of the tables
+    /// that the exporter has locked.
+    pub(crate) fn share_pinned_snapshot_of(&self, exporter: &Backend) {
+        let own = &self.backend().pinned_snapshot;
+        // Replay pins the exporter first. So either it finds this entry, or the pin is found below.
+        own.state.lock().exporter = Some(exporter.id());
+        own.has_exporter.store(true, Ordering::Relaxed);
+        let theirs = exporter.pinned_snapshot.state.lock().pinned.clone();
+        if let Some((snapshot, swap_lsn)) = theirs {
+            let copy = snapshot.copy_for_backend(self.backend(), CommandId::FIRST, Default::default());
+            own.pin_if(|_| true, copy, swap_lsn);
         }
     }
 
