@@ -21,6 +21,9 @@ impl JsonbRef<'_> {
     /// counts as a one-element array, and sorts before real one-element arrays. Shorter arrays sort first, so the empty
     /// array sorts before every scalar.
     pub(crate) fn compare(self, other: JsonbRef<'_>, collator: Option<&Collator>) -> Ordering {
+        if (self.kind, self.bytes) == (other.kind, other.bytes) {
+            return Ordering::Equal;
+        }
         let is_empty_array = |value: JsonbRef<'_>| value.is_array() && value.child_count() == 0;
         is_empty_array(other).cmp(&is_empty_array(self)).then_with(|| self.compare_nested(other, collator))
     }
@@ -29,7 +32,8 @@ impl JsonbRef<'_> {
         let order = self.type_sort_rank().cmp(&other.type_sort_rank());
         order.then(self.child_count().cmp(&other.child_count())).then_with(|| match (self.kind, collator) {
             (ENTRY_FALSE | ENTRY_TRUE, _) => self.kind.cmp(&other.kind),
-            _ if self.bytes == other.bytes => Ordering::Equal,
+            // Comparing the bytes of containers would read them again at every level.
+            _ if self.is_scalar() && self.bytes == other.bytes => Ordering::Equal,
             (ENTRY_STRING, None) => self.bytes.cmp(other.bytes),
             (ENTRY_STRING, Some(collator)) => {
                 collator.compare(self.as_str().unwrap_or_default(), other.as_str().unwrap_or_default())

@@ -241,6 +241,8 @@ fn container_bytes<'a>(
     let size = 4 + entries.clone().map(|entry| 4 + entry.bytes.len()).sum::<usize>();
     check_container_size(flag, size)?;
     check_allocation(size)?;
+    // A nested value is copied once for each level around it, which can take long.
+    crate::interrupts::check()?;
     let mut out = Vec::with_capacity(size);
     let mut container = ContainerWriter::begin(flag, count, &mut out);
     for entry in entries {
