@@ -150,6 +150,9 @@ fn distributed_queries_match_the_row_executor() {
     assert!(plan.contains("Rows Removed by Filter: 3333"), "{plan}");
     client.assert_result("SELECT sum(1 / (id - 39000)) FROM a", "22012 division by zero");
     assert_eq!(client.reader_count("SELECT count(*) FROM s"), 0);
+    for query in ["SELECT sum(g) FROM a, generate_series(1, k % 3) g", "SELECT stddev(k) FROM a"] {
+        assert_eq!((client.run(query), client.reader_count(query)), (by_rows.run(query), 0), "{query}");
+    }
     client.run("SET redoubt.max_readers_per_query = 2");
     assert_eq!(client.reader_count("SELECT count(*) FROM a"), 2);
     assert_eq!(cluster.retry_count(), 0);
