@@ -40,3 +40,5 @@ set role reader;
 select * from ts_stat('select words from pages');
 reset role;
 drop role reader;
+-- Of the positions that a concatenation moves to the limit, the first keeps its weight.
+SELECT 'a:16383 b:5'::tsvector || 'a:1A b:1,2A c:1C,2A'::tsvector, 'a:16380'::tsvector || 'a:1,3D,4A'::tsvector;

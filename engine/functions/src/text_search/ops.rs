@@ -73,7 +73,17 @@ fn concat(a: &TsVector, b: &TsVector) -> PgResult<TsVector> {
         ..position
     };
     let first = a.lexemes().map(|lexeme| (lexeme.text(), lexeme.positions().collect()));
-    let second = b.lexemes().map(|lexeme| (lexeme.text(), lexeme.positions().map(moved).collect()));
+    // Of a lexeme's positions that reach the limit, the first is kept, with its own weight.
+    let is_at_limit = |position: Position| position.word_number == MAX_POSITION;
+    let second = b.lexemes().map(|lexeme| {
+        let earlier = a.find(lexeme.text()).ok().and_then(|at| a.lexemes_from(at).next());
+        let mut is_full = earlier.is_some_and(|earlier| earlier.positions().any(is_at_limit));
+        let positions = lexeme.positions().map(moved);
+        (
+            lexeme.text(),
+            positions.take_while(|next| !std::mem::replace(&mut is_full, is_at_limit(*next))).collect(),
+        )
+    });
     TsVector::from_lexemes(first.chain(second).collect())
 }
 
