@@ -9,6 +9,7 @@ fn only_changed_sources_are_recompiled() {
     let check = |script: &str, expect: (bool, &str)| {
         let mut shell = Command::new("bash");
         shell.args(["-ec", script]).current_dir(&dir).env("CARGO_TARGET_DIR", dir.join("target"));
+        shell.env_remove("CARGO_BUILD_BUILD_DIR").env_remove("RUSTC_WORKSPACE_WRAPPER");
         let output = shell.env("TOOL", project_path("tools/reuse-build")).output().expect("bash runs");
         let [printed, log] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         assert_eq!((log.contains("Compiling"), printed.trim()), expect, "{script}: {log}");

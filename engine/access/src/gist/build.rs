@@ -21,7 +21,7 @@ pub struct GistBuilder<'a> {
 }
 
 impl<'a> GistBuilder<'a> {
-    /// Creates a builder that leaves `free_bytes_per_node` free on each node.
+    /// Creates a builder that leaves `free_bytes_per_node` free on each leaf, and up to a tenth on other nodes.
     pub fn new(tree: &'a Gist, columns: &'a GistColumns, free_bytes_per_node: usize) -> Self {
         GistBuilder { tree, columns, free_bytes_per_node, pending_nodes: vec![Default::default()] }
     }
@@ -52,7 +52,11 @@ impl<'a> GistBuilder<'a> {
             self.pending_nodes.push(Default::default());
         }
         let ((items, bytes), added) = (&self.pending_nodes[level], item.len() + SLOT_BYTES);
-        if items.len() >= 2 && bytes + added + self.free_bytes_per_node > NODE_CAPACITY_BYTES {
+        // Inner nodes gain entries rarely, and sparse ones would make the tree deep.
+        let most_free_bytes = if level == 0 { NODE_CAPACITY_BYTES } else { PAGE_BYTES / 10 };
+        if items.len() >= 2
+            && bytes + added + self.free_bytes_per_node.min(most_free_bytes) > NODE_CAPACITY_BYTES
+        {
             self.finish_node(level)?;
         }
         let (items, bytes) = &mut self.pending_nodes[level];
