@@ -1,6 +1,6 @@
 //! Tests that the README's two commands work as described. `make test` runs this test, which in turn runs `make run`.
 
-use redoubt_conformance::{redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::{scratch_dir, unused_port};
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
@@ -35,7 +35,8 @@ impl MakeRunProcess {
         let mut make = Command::new(words.next().expect("a command has a name"));
         make.args(words).arg(format!("PORT={port}")).arg(format!("DATA={}", data.display()));
         // Use the build that exists already.
-        make.args(redoubt_binary().ends_with("quick/release/redoubt").then_some("PROFILE=dev"));
+        let wrapper = std::env::var("RUSTC_WORKSPACE_WRAPPER").unwrap_or_default();
+        make.args(wrapper.ends_with("quick-rustc").then_some("PROFILE=dev"));
         make.current_dir(repo_root()).stdin(Stdio::null()).stdout(Stdio::piped());
         // Use a separate process group, as a shell does, so that an interrupt reaches all of make's processes but not
         // the test.

@@ -184,7 +184,17 @@ impl<'a> RowVersionScan<'a> {
     /// Reads the possibly visible versions of a HOT chain, from `pin` or else from the scan's page, and returns whether
     /// the newest is live. Returns `None` if there are none, or if no chain starts in this slot.
     fn read_chain_versions(&mut self, pin: Option<&PinnedPage>, root: u16) -> PgResult<Option<bool>> {
-        let RowVersionScan { heap, txn, horizon, page, versions, version_slots: found, filter, detoasted_columns, .. } = self;
+        let RowVersionScan {
+            heap,
+            txn,
+            horizon,
+            page,
+            versions,
+            version_slots: found,
+            filter,
+            detoasted_columns,
+            ..
+        } = self;
         let mut copy_versions = |page: &Page| -> Result<(), StatusPageMissing> {
             found.clear();
             match (item(page, root), &*filter) {

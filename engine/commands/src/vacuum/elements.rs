@@ -67,7 +67,9 @@ fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: u
     counts.sort_unstable();
     let rows = arrays.len() as f64;
     let common = most_common_elements(frequencies, rows, target).map(|(elements, mut shares)| {
-        shares.push(arrays.iter().filter(|array| array.as_slice().iter().any(Datum::is_null)).count() as f64 / rows);
+        shares.push(
+            arrays.iter().filter(|array| array.as_slice().iter().any(Datum::is_null)).count() as f64 / rows,
+        );
         let elements = ArrayValue::from_elems(element, elements.into_iter().cloned().collect());
         StatisticsSlot::new(STAKIND_MCELEM, equal, Some(shares), Some(elements))
     });
