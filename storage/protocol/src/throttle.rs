@@ -271,7 +271,7 @@ impl Throttle {
         }
     }
 
-    /// The [`AdmissionTicket::sequence_number`] of the first session in the queue of bulk-writing sessions that wait
+    /// The `AdmissionTicket::sequence_number` of the first session in the queue of bulk-writing sessions that wait
     /// for the throttle.
     pub fn next_ticket_number(&self) -> Option<u64> {
         self.waiting_bulk_tickets.front().copied()
