@@ -4,6 +4,7 @@ use crate::regions::{SHORT_ARCHIVE_INTERVAL, start_standby, wait_for_catch_up};
 use crate::{
     DataDir, create_clone, list_backups, query_restored, run_redoubt, start, verify_archive, wait_until,
 };
+use redoubt_conformance::PsqlSession;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -83,6 +84,38 @@ fn the_data_directory_shrinks_after_drop_table() {
         allocated_bytes(&home.0) < before / 3
     });
     println!("{before} bytes, then {}", allocated_bytes(&home.0));
+}
+
+#[test]
+fn the_copy_of_an_online_rewrite_is_freed_after_a_cancel_or_a_crash() {
+    const SETTINGS: [&str; 3] = ["archive_mode=off", "redoubt.shards=1", "wal_consistency_checking="];
+    let home = DataDir::new("abandoned-copy");
+    let mut server = start(&home.0, &SETTINGS);
+    server.psql(&format!(
+        "{CREATE_BIG_TABLE_SQL}; INSERT INTO big SELECT big.* FROM big, generate_series(1, 7)"
+    ));
+    let sum = server.psql(CHECKSUM_QUERY);
+    for crashes in [false, true] {
+        let mut user = PsqlSession::start(&server);
+        assert_eq!(user.run("BEGIN; LOCK big IN ACCESS SHARE MODE;"), "00000");
+        let mut repack =
+            server.psql_command().args(["-c", "REPACK (CONCURRENTLY) big"]).spawn().expect("psql");
+        wait_until("it catches up", || {
+            server.psql("SELECT phase FROM pg_stat_progress_repack") == "catch-up"
+        });
+        let before = allocated_bytes(&home.0);
+        if crashes {
+            server = start(&server.kill(), &SETTINGS);
+        } else {
+            server.psql("SELECT pg_cancel_backend(pid) FROM pg_stat_progress_repack");
+        }
+        assert!(!repack.wait().expect("psql ends").success());
+        wait_until("the copy is freed", || {
+            server.psql("SELECT pg_sleep(0.2)");
+            allocated_bytes(&home.0) < before * 2 / 3
+        });
+        assert_eq!(server.psql(CHECKSUM_QUERY), sum);
+    }
 }
 
 /// Returns the disk space allocated below a path. Files may disappear while it counts.
