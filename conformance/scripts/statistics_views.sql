@@ -55,6 +55,8 @@ SELECT seq_scan, seq_tup_read, idx_scan, idx_tup_fetch FROM pg_stat_user_tables 
 SELECT heap_blks_hit > 5 AS heap, heap_blks_read, idx_blks_hit > 2 AS index FROM pg_statio_user_tables WHERE relname = 't';
 REINDEX INDEX t_id;
 SELECT idx_scan, idx_tup_read, idx_tup_fetch FROM pg_stat_user_indexes;
+REINDEX INDEX CONCURRENTLY t_id;
+SELECT idx_scan, idx_tup_read, idx_tup_fetch FROM pg_stat_user_indexes;
 SELECT xact_commit > 4 AS commits, xact_rollback, blks_hit > 0 AS hits, tup_returned > 1000 AS returned, active_time > 0 AS timed,
     stats_reset IS NOT NULL AS reset FROM pg_stat_database WHERE datname = current_database();
 CREATE FUNCTION plan(query text) RETURNS json LANGUAGE plpgsql AS $$

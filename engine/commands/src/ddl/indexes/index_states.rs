@@ -13,7 +13,7 @@ use redoubt_access::Engine;
 use redoubt_buffer::Lsn;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_catalog::rows::PgIndex;
-use redoubt_catalog::{Index, Relation};
+use redoubt_catalog::{Index, Relation, WriteStore};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
@@ -259,5 +259,5 @@ fn swap_storage(tx: Transaction<'_>, old: &Index, new: Oid) -> PgResult<()> {
             row.indcheckxmin = from.row.indcheckxmin;
         })?;
     }
-    Ok(())
+    scope.store().transfer_statistics(old.node, new.node)
 }
