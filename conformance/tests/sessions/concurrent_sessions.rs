@@ -82,7 +82,8 @@ fn a_timeout_interrupts_long_function_calls() {
         "array_fill('1'::xid, '{500000}') && array_fill('2'::xid, '{500000}')",
         "to_jsonb(array_fill(1, '{200000}') || 2) @> to_jsonb(array_fill(2, '{200000}'))",
         // Every level copies the string.
-        "jsonb_strip_nulls((repeat('[', 1999) || to_json(repeat('a', 30000000)) || repeat(']', 1999))::jsonb) IS NULL",
+        "jsonb_insert((repeat('[', 1999) || to_json(repeat('a', 30000000)) || repeat(']', 1999))::jsonb,
+         array_fill('0'::text, '{1999}'), '1') IS NULL",
     ] {
         assert_eq!(query_summary(client, &format!("SELECT {call}")), "57014", "{call}");
     }

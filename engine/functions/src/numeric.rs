@@ -4,6 +4,7 @@
 //! `math`, and SQL functions in `ops`.
 
 pub(crate) mod arith;
+mod fixed_exp;
 pub(crate) mod io;
 pub(crate) mod math;
 pub(crate) mod ops;

@@ -11,6 +11,7 @@ use crate::format::picture::{
 use crate::locale::DateNameKind;
 use crate::{CallContext, Datum, Interval};
 use redoubt_error::{PgError, PgResult, code};
+use std::borrow::Cow;
 use std::fmt::Write;
 
 pub(crate) const MONTHS: [&str; 12] = [
@@ -34,7 +35,7 @@ pub(crate) const ROMAN_MONTHS: [&str; 12] =
     ["XII", "XI", "X", "IX", "VIII", "VII", "VI", "V", "IV", "III", "II", "I"];
 
 /// The fields of a timestamp or an interval, as `to_char` displays them.
-struct ToCharFields {
+struct ToCharFields<'a> {
     /// The year. For timestamps it is numbered astronomically: 0 is 1 BC.
     year: i32,
     month: i32,
@@ -48,11 +49,11 @@ struct ToCharFields {
     /// The day of the week; 0 is Sunday.
     day_of_week: i32,
     is_interval: bool,
-    zone: Option<ToCharZone>,
+    zone: Option<ToCharZone<'a>>,
 }
 
-struct ToCharZone {
-    abbreviation: String,
+struct ToCharZone<'a> {
+    abbreviation: &'a str,
     offset_east_s: i32,
 }
 
@@ -62,12 +63,27 @@ fn invalid_for_interval_error() -> PgError {
         .hint("Intervals are not tied to specific calendar dates.")
 }
 
-fn apply_case(text: &str, case: LetterCase) -> String {
+fn apply_case(text: &str, case: LetterCase) -> Cow<'_, str> {
     match case {
-        LetterCase::Upper => text.to_ascii_uppercase(),
-        LetterCase::Lower => text.to_ascii_lowercase(),
-        LetterCase::Title => text.to_string(),
+        LetterCase::Upper => text.to_ascii_uppercase().into(),
+        LetterCase::Lower => text.to_ascii_lowercase().into(),
+        LetterCase::Title => text.into(),
     }
+}
+
+/// Appends a number, with zeros after its sign until it is `width` characters long.
+fn push_zero_padded(value: i64, width: usize, out: &mut String) {
+    let (mut digits, mut first, mut rest) = ([b'0'; 20], 20, value.unsigned_abs());
+    while rest > 0 {
+        first -= 1;
+        digits[first] += (rest % 10) as u8;
+        rest /= 10;
+    }
+    if value < 0 {
+        out.push('-');
+    }
+    let min_digits = width.saturating_sub(usize::from(value < 0)).max(1);
+    digits[first.min(digits.len() - min_digits)..].iter().for_each(|digit| out.push(char::from(*digit)));
 }
 
 /// Returns a field's localized names under `lc_time`, and the collation used to change their case. Returns `None` if
@@ -91,7 +107,7 @@ pub(super) fn localized_names(
     Ok(Some((locale.date_names(names), Collation::for_call(ctx, "lower() function")?)))
 }
 
-impl ToCharFields {
+impl ToCharFields<'_> {
     fn format(&self, ctx: &CallContext<'_>, picture: &str) -> PgResult<Datum> {
         let mut out = String::with_capacity(picture.len() * 2);
         for piece in parse_datetime_picture_cached(picture)?.iter() {
@@ -123,20 +139,7 @@ impl ToCharFields {
 
     /// Writes a number, zero-padded to `width` unless FM is given, followed by its ordinal suffix if requested.
     fn write_number(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
-        let start = out.len();
-        // The sign needs one more character.
-        let width = if piece.is_fill_mode {
-            0
-        } else if value < 0 {
-            width + 1
-        } else {
-            width
-        };
-        write!(out, "{value:0width$}").expect("a String takes all writes");
-        if let Some(case) = piece.ordinal_suffix_case {
-            let ending = ordinal_suffix(&out[start..], case);
-            out.push_str(ending);
-        }
+        Self::write_number_with_total_width(piece, value, width + usize::from(value < 0), out);
     }
 
     fn reject_interval(&self) -> PgResult<()> {
@@ -283,7 +286,7 @@ impl ToCharFields {
     fn write_number_with_total_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
         let width = if piece.is_fill_mode { 0 } else { width };
-        write!(out, "{value:0width$}").expect("a String takes all writes");
+        push_zero_padded(value, width, out);
         if let Some(case) = piece.ordinal_suffix_case {
             let ending = ordinal_suffix(&out[start..], case);
             out.push_str(ending);
@@ -317,7 +320,7 @@ impl ToCharFields {
             Field::Tz => {
                 if let Some(zone) = &self.zone {
                     out.push_str(&apply_case(
-                        &zone.abbreviation,
+                        zone.abbreviation,
                         if piece.case == LetterCase::Lower { LetterCase::Lower } else { LetterCase::Title },
                     ));
                 }
@@ -352,7 +355,10 @@ impl ToCharFields {
     }
 }
 
-fn fields_from_civil(civil: &crate::datetime::calendar::CivilTime, zone: Option<ToCharZone>) -> ToCharFields {
+fn fields_from_civil<'a>(
+    civil: &crate::datetime::calendar::CivilTime,
+    zone: Option<ToCharZone<'a>>,
+) -> ToCharFields<'a> {
     ToCharFields {
         year: civil.year,
         month: civil.month,
@@ -382,7 +388,7 @@ fn timestamptz_to_char(ctx: &CallContext<'_>, value: TimestampTzArg, picture: &s
     let settings = ctx.env.settings();
     let zone = &settings.timezone;
     let (civil, west_s) = to_local(value.0, zone);
-    let abbreviation = zone.local_time_type_at(to_unix_seconds(value.0)).abbreviation.to_string();
+    let abbreviation = &zone.local_time_type_at(to_unix_seconds(value.0)).abbreviation;
     fields_from_civil(&civil, Some(ToCharZone { abbreviation, offset_east_s: -west_s })).format(ctx, picture)
 }
 

@@ -73,7 +73,7 @@ fn apply_picture(picture: &NumberPicture, number: &str, negative: bool, leading_
     if !writer.sign_written && leading_padding == 0 {
         writer.last_digit_position += 1;
     }
-    for item in &picture.items {
+    for item in picture.items.iter() {
         writer.write_item(*item);
     }
     writer.out
@@ -384,8 +384,9 @@ fn numeric_to_char(ctx: &CallContext<'_>, value: &Numeric, text: &str) -> PgResu
     }
     let rounded = if value.is_finite() { value.rounded(picture.fraction_digits as i32) } else { value };
     let negative = rounded.signum() < 0 && !rounded.is_nan();
-    let text = rounded.abs().to_string();
-    Ok(format_digits(&picture, pre, &text, negative))
+    let mut text = Vec::with_capacity(32);
+    rounded.abs().write(&mut text);
+    Ok(format_digits(&picture, pre, &crate::io::into_string(text)?, negative))
 }
 
 fn power_of_ten(exponent: usize) -> PgResult<Numeric> {

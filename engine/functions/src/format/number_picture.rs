@@ -1,9 +1,11 @@
 //! Parsing of numeric format pictures into items and overall options (PostgreSQL's src/backend/utils/adt/formatting.c,
 //! `NUMDesc_prepare`).
 
+use super::picture::PictureCache;
 use crate::Env;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
+use std::rc::Rc;
 
 /// One element of a numeric format picture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +67,7 @@ pub(crate) enum SignPosition {
 /// A parsed numeric format picture: its items, and the options that they imply.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NumberPicture {
-    pub(crate) items: Vec<NumberPatternItem>,
+    pub(crate) items: Rc<[NumberPatternItem]>,
     /// The number of digits before the decimal point.
     pub(crate) integer_digits: usize,
     pub(crate) fraction_digits: usize,
@@ -102,8 +104,24 @@ fn syntax_error(message: &str) -> PgError {
 
 impl NumberPicture {
     pub(crate) fn parse(picture: &str, env: &dyn Env) -> PgResult<NumberPicture> {
+        thread_local! {
+            static CACHE: PictureCache<NumberPicture> = const { PictureCache::new() };
+        }
+        let mut parsed = CACHE.with(|cache| cache.get_or_parse(picture, Self::parse_without_locale))?;
+        let locales = env.settings().locales;
+        parsed.decimal_point = if parsed.items.contains(&NumberPatternItem::LocaleDecimalPoint) {
+            locales.numeric.decimal_point()
+        } else {
+            "."
+        };
+        parsed.group_separator = locales.numeric.group_separator(parsed.decimal_point);
+        parsed.currency_symbol = locales.monetary.currency_symbol(" ");
+        Ok(parsed)
+    }
+
+    fn parse_without_locale(picture: &str) -> PgResult<NumberPicture> {
         let mut parsed = NumberPicture::default();
-        parsed.items.reserve(picture.len().min(64));
+        let mut items = Vec::with_capacity(picture.len().min(64));
         let mut rest = picture;
         while let Some(first) = rest.chars().next() {
             super::picture::check_interrupts_if_long(rest)?;
@@ -111,17 +129,18 @@ impl NumberPicture {
             if let Some((word, item)) = KEYWORDS.iter().find(|(word, _)| begins(word)) {
                 rest = &rest[word.len()..];
                 parsed.record_item(*item)?;
-                parsed.items.push(*item);
+                items.push(*item);
             } else if first == '"' {
-                rest = parsed.parse_quoted_text(&rest[1..]);
+                rest = Self::parse_quoted_text(&rest[1..], &mut items);
             } else if rest.starts_with("\\\"") {
                 rest = &rest[2..];
-                parsed.items.push(NumberPatternItem::Text('"'));
+                items.push(NumberPatternItem::Text('"'));
             } else {
                 rest = &rest[first.len_utf8()..];
-                parsed.items.push(NumberPatternItem::Text(first));
+                items.push(NumberPatternItem::Text(first));
             }
         }
+        parsed.items = items.into();
         let has_sign = parsed.has_locale_sign
             || parsed.has_angle_brackets
             || parsed.has_minus_sign
@@ -137,24 +156,16 @@ impl NumberPicture {
             return Err(syntax_error("\"RN\" is incompatible with other formats")
                 .detail("\"RN\" may only be used together with \"FM\"."));
         }
-        let locales = env.settings().locales;
-        parsed.decimal_point = if parsed.items.contains(&NumberPatternItem::LocaleDecimalPoint) {
-            locales.numeric.decimal_point()
-        } else {
-            "."
-        };
-        parsed.group_separator = locales.numeric.group_separator(parsed.decimal_point);
-        parsed.currency_symbol = locales.monetary.currency_symbol(" ");
         Ok(parsed)
     }
 
-    fn parse_quoted_text<'a>(&mut self, text: &'a str) -> &'a str {
+    fn parse_quoted_text<'a>(text: &'a str, items: &mut Vec<NumberPatternItem>) -> &'a str {
         let mut chars = text.chars();
         while let Some(c) = chars.next() {
             match c {
                 '"' => break,
-                '\\' => self.items.extend(chars.next().map(NumberPatternItem::Text)),
-                c => self.items.push(NumberPatternItem::Text(c)),
+                '\\' => items.extend(chars.next().map(NumberPatternItem::Text)),
+                c => items.push(NumberPatternItem::Text(c)),
             }
         }
         chars.as_str()

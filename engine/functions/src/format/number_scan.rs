@@ -186,7 +186,7 @@ fn to_number(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Datum
         fraction_digits: 0,
         seen_decimal_point: false,
     };
-    for item in &picture.items {
+    for item in picture.items.iter() {
         if reader.offset >= text.len() {
             break;
         }

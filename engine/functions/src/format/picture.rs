@@ -2,6 +2,8 @@
 //! (PostgreSQL's src/backend/utils/adt/formatting.c).
 
 use redoubt_error::PgResult;
+use std::cell::RefCell;
+use std::rc::Rc;
 
 /// A `to_char` format string longer than this is not cached, and interrupts are checked while it is parsed.
 const MAX_CACHED_PICTURE_BYTES: usize = 4096;
@@ -247,29 +249,38 @@ pub(crate) fn ordinal_suffix(digits: &str, case: LetterCase) -> &'static str {
     }
 }
 
-/// Like [`parse_datetime_picture`], but caches the most recent pictures, because a query usually uses the same one for
-/// all its rows.
-pub(crate) fn parse_datetime_picture_cached(picture: &str) -> PgResult<std::rc::Rc<[PictureElement]>> {
-    use std::cell::RefCell;
-    use std::rc::Rc;
-    type PictureCache = Vec<(String, Rc<[PictureElement]>)>;
-    /// The number of parsed format strings that are cached, the same as in PostgreSQL.
-    const CACHE_ENTRIES: usize = 20;
+/// Like [`parse_datetime_picture`], but caches the result.
+pub(crate) fn parse_datetime_picture_cached(picture: &str) -> PgResult<Rc<[PictureElement]>> {
     thread_local! {
-        static PICTURE_CACHE: RefCell<PictureCache> = const { RefCell::new(Vec::new()) };
+        static CACHE: PictureCache<Rc<[PictureElement]>> = const { PictureCache::new() };
     }
-    if picture.len() > MAX_CACHED_PICTURE_BYTES {
-        return parse_datetime_picture(picture).map(Rc::from);
+    CACHE.with(|cache| cache.get_or_parse(picture, |picture| parse_datetime_picture(picture).map(Rc::from)))
+}
+
+/// The most recently parsed pictures. A query usually uses the same one for all its rows.
+pub(super) struct PictureCache<T>(RefCell<Vec<(String, T)>>);
+
+impl<T: Clone> PictureCache<T> {
+    /// The number of pictures that are cached, the same as in PostgreSQL.
+    const MAX_ENTRIES: usize = 20;
+
+    pub(super) const fn new() -> Self {
+        PictureCache(RefCell::new(Vec::new()))
     }
-    PICTURE_CACHE.with_borrow_mut(|cache| {
-        if let Some(at) = cache.iter().position(|(known, _)| known == picture) {
-            return Ok(cache[at].1.clone());
+
+    pub(super) fn get_or_parse(&self, picture: &str, parse: impl FnOnce(&str) -> PgResult<T>) -> PgResult<T> {
+        if picture.len() > MAX_CACHED_PICTURE_BYTES {
+            return parse(picture);
         }
-        let pieces: Rc<[PictureElement]> = parse_datetime_picture(picture)?.into();
-        if cache.len() == CACHE_ENTRIES {
-            cache.remove(0);
+        let mut entries = self.0.borrow_mut();
+        if let Some((_, parsed)) = entries.iter().rfind(|(known, _)| known == picture) {
+            return Ok(parsed.clone());
         }
-        cache.push((picture.to_string(), pieces.clone()));
-        Ok(pieces)
-    })
+        let parsed = parse(picture)?;
+        if entries.len() == Self::MAX_ENTRIES {
+            entries.remove(0);
+        }
+        entries.push((picture.to_string(), parsed.clone()));
+        Ok(parsed)
+    }
 }

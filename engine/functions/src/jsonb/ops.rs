@@ -1,6 +1,5 @@
 //! Operators over `jsonb`: comparison, containment, existence, concatenation, and casts to plain types.
 
-use super::JsonbBuilder;
 use crate::args::{arg, builtins};
 use crate::hash::HashWidth;
 use crate::numeric::Numeric;
@@ -133,27 +132,7 @@ fn pretty(value: JsonbRef<'_>) -> PgResult<String> {
 }
 
 fn strip_nulls(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let mut out = JsonbBuilder::new();
-    push_without_nulls(arg(args, 0)?, matches!(args, [_, Datum::Bool(true)]), &mut out)?;
-    out.to_value().map(Datum::Jsonb)
-}
-
-fn push_without_nulls(value: JsonbRef<'_>, in_arrays: bool, out: &mut JsonbBuilder) -> PgResult<()> {
-    let height = out.height();
-    if value.is_object() {
-        for (key, member) in value.members().filter(|(_, member)| !member.is_null()) {
-            out.push(key)?;
-            push_without_nulls(member, in_arrays, out)?;
-        }
-        out.close_object(height)
-    } else if value.is_array() {
-        for item in value.children().filter(|item| !(in_arrays && item.is_null())) {
-            push_without_nulls(item, in_arrays, out)?;
-        }
-        out.close_array(height)
-    } else {
-        out.push(value)
-    }
+    arg::<JsonbRef<'_>>(args, 0)?.without_nulls(matches!(args, [_, Datum::Bool(true)])).map(Datum::Jsonb)
 }
 
 /// The error for casting a `jsonb` value to a type that does not match its kind.

@@ -64,6 +64,35 @@ impl JsonbRef<'_> {
         Ok(JsonbValue(stored))
     }
 
+    /// Copies the value without the members that are `null`, and with `in_arrays` also without such elements.
+    ///
+    /// # Errors
+    /// Fails if the memory limit does not allow the copy.
+    pub(super) fn without_nulls(self, in_arrays: bool) -> PgResult<JsonbValue> {
+        check_allocation(self.bytes.len())?;
+        let mut out = Vec::with_capacity(self.bytes.len());
+        self.write_without_nulls(in_arrays, &mut out)?;
+        JsonbRef { kind: self.kind, bytes: &out }.to_value()
+    }
+
+    fn write_without_nulls(self, in_arrays: bool, out: &mut Vec<u8>) -> PgResult<()> {
+        if self.is_scalar() {
+            out.extend_from_slice(self.bytes);
+            return Ok(());
+        }
+        crate::interrupts::check()?;
+        let is_object = self.is_object();
+        let kept = self.children().filter(|child| !(child.is_null() && (is_object || in_arrays)));
+        let flag = if is_object { OBJECT_FLAG } else { ARRAY_FLAG };
+        let mut container = ContainerWriter::begin(flag, kept.clone().count(), out);
+        let keys = self.members().filter(|(_, value)| !value.is_null()).map(|(key, _)| key);
+        for entry in keys.chain(kept) {
+            entry.write_without_nulls(in_arrays, out)?;
+            container.end_entry(entry.kind, out)?;
+        }
+        Ok(())
+    }
+
     /// Appends the bytes that [`JsonbRef::to_value`] would have. The value must be part of a document.
     #[inline]
     pub fn write_stored(self, out: &mut Vec<u8>) {

@@ -104,6 +104,13 @@ pub(crate) fn evaluate<'a, 'c>(
         let detail = "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.";
         return Err(PathError::Hard(error.detail(detail)));
     }
+    if let Some(member) = follow_keys(path, value) {
+        let is_found = member.is_some();
+        if let (Some(found), Some(member)) = (found, member) {
+            found.push(Item::root(member.view(), 0));
+        }
+        return Ok(is_found);
+    }
     let root = Item::root(value.clone(), 0).with_offsets(path.has_keyvalue);
     let mut evaluation = Evaluation {
         ctx,
@@ -129,6 +136,23 @@ pub(crate) fn evaluate<'a, 'c>(
         return Ok(!all.is_empty());
     }
     evaluation.execute(&path.expr.0, &root, found)
+}
+
+/// Returns the result of a path such as `$.a.b`, which is one member or none. Returns `None` for any other path, and
+/// if this one needs to unwrap an array or to report an error.
+#[inline]
+fn follow_keys<'a>(path: &JsonPath, document: &Jsonb<'a>) -> Option<Option<JsonbRef<'a>>> {
+    let [Step::Root, keys @ ..] = &path.expr.0[..] else { return None };
+    if !keys.iter().all(|step| matches!(step, Step::Key(_))) {
+        return None;
+    }
+    let mut value = document.container()?;
+    for step in keys {
+        let (Step::Key(key), true) = (step, value.is_object()) else { return None };
+        let Some(member) = value.member(key) else { return path.is_lax.then_some(None) };
+        value = member;
+    }
+    Some(Some(value))
 }
 
 impl<'a> Evaluation<'a, '_> {

@@ -404,7 +404,13 @@ impl Numeric {
             Kind::NaN => f64::NAN,
             Kind::PosInf => f64::INFINITY,
             Kind::NegInf => f64::NEG_INFINITY,
-            _ => self.to_string().parse().unwrap_or(f64::NAN),
+            _ => match (self.to_scaled_i64(), super::power_of_ten(self.dscale as u32)) {
+                // Both operands are exact, so the quotient is the nearest double.
+                (Some(units), Some(unit)) if units.unsigned_abs() < 1 << 53 && self.dscale <= 18 => {
+                    units as f64 / unit as i64 as f64
+                }
+                _ => self.to_string().parse().unwrap_or(f64::NAN),
+            },
         }
     }
 }

@@ -168,6 +168,11 @@ impl Numeric {
 
     /// The exponential rounded to `scale` decimals.
     fn exp_rounded(&self, scale: i32) -> PgResult<Self> {
+        self.exp_in_fixed_point(scale).map_or_else(|| self.exp_by_series(scale), Ok)
+    }
+
+    /// The exponential rounded to any number of decimals.
+    pub(super) fn exp_by_series(&self, scale: i32) -> PgResult<Self> {
         let approximate = self.to_f64_lossy();
         if approximate.abs() >= MAX_EXP_ARGUMENT {
             return if approximate > 0.0 {

@@ -68,7 +68,9 @@ impl<'a> JsonQueryCall<'a> {
     pub(super) fn prepare_clause(&self, at: usize) -> PgResult<PreparedClause<'_>> {
         let (clause, arg_types) = (&self.clauses[at], &self.clause_arg_types[at]);
         let (mut base_type, mut typmod) = (*arg_types.null_of_result_type, clause.typmod.as_int4()?);
-        while let Some(domain) = self.ctx.env.type_info(base_type)?.filter(|info| info.typtype == 'd') {
+        while crate::builtin_type(base_type).is_none()
+            && let Some(domain) = self.ctx.env.type_info(base_type)?.filter(|info| info.typtype == 'd')
+        {
             (base_type, typmod) = (domain.basetype, domain.typmod);
         }
         Ok(PreparedClause {

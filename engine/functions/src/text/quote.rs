@@ -1,7 +1,9 @@
 //! Quoting identifiers and literals, `concat`, `format` and `parse_ident`.
 
 use crate::args::builtins;
-use crate::limits::push_text;
+use crate::integer::digits::write_int;
+use crate::io::into_string;
+use crate::limits::push_bytes;
 use crate::text::is_c_space;
 use crate::text::ops::{char_count, value_text};
 use crate::{ArrayValue, CallContext, Datum, Oid, types};
@@ -40,10 +42,14 @@ pub fn quote_literal(text: &str) -> String {
 }
 
 fn quote_ident(ctx: &CallContext<'_>, name: &str) -> String {
+    quote_ident_for_session(ctx, name).into_owned()
+}
+
+fn quote_ident_for_session<'a>(ctx: &CallContext<'_>, name: &'a str) -> Cow<'a, str> {
     if ctx.env.settings().quote_all_identifiers {
-        return format!("\"{}\"", name.replace('"', "\"\""));
+        return format!("\"{}\"", name.replace('"', "\"\"")).into();
     }
-    quote_identifier(name).into_owned()
+    quote_identifier(name)
 }
 
 fn quote_literal_text(text: &str) -> String {
@@ -54,6 +60,45 @@ fn quote_nullable(text: Option<&str>) -> String {
     text.map_or_else(|| "NULL".to_owned(), quote_literal)
 }
 
+/// The values that a variadic parameter stands for.
+#[derive(Clone, Copy, Default)]
+struct VariadicValues<'a> {
+    values: &'a [Datum],
+    /// The type of each value, unless they are the elements of a VARIADIC array.
+    types: &'a [Oid],
+    element_type: Oid,
+}
+
+impl<'a> VariadicValues<'a> {
+    /// Takes the arguments from `first` on, or the elements of a VARIADIC array. Returns `None` for a NULL array.
+    fn new(ctx: &CallContext<'a>, args: &'a [Datum], first: usize) -> PgResult<Option<Self>> {
+        Ok(match args.get(first) {
+            Some(_) if !ctx.is_variadic_call => {
+                // This fails unless the caller has supplied all types.
+                ctx.arg_type(args.len() - 1)?;
+                Some(VariadicValues {
+                    values: &args[first..],
+                    types: &ctx.arg_types[first..],
+                    element_type: 0,
+                })
+            }
+            None if !ctx.is_variadic_call => Some(VariadicValues::default()),
+            Some(Datum::Array(array)) => {
+                Some(VariadicValues { values: &array.elems, types: &[], element_type: array.elem_type })
+            }
+            _ => None,
+        })
+    }
+
+    fn get(self, at: usize) -> Option<(&'a Datum, Oid)> {
+        Some((self.values.get(at)?, self.types.get(at).copied().unwrap_or(self.element_type)))
+    }
+
+    fn iter(self) -> impl Iterator<Item = (&'a Datum, Oid)> {
+        (0..self.values.len()).filter_map(move |at| self.get(at))
+    }
+}
+
 /// Returns the arguments from `first` on, or the elements of a VARIADIC array, with their types. Returns `None` for a
 /// NULL array.
 pub(crate) fn variadic_args(
@@ -61,37 +106,38 @@ pub(crate) fn variadic_args(
     args: &[Datum],
     first: usize,
 ) -> PgResult<Option<Vec<(Datum, Oid)>>> {
-    if !ctx.is_variadic_call {
-        let mut values = Vec::with_capacity(args.len());
-        for (at, value) in args.iter().enumerate().skip(first) {
-            values.push((value.clone(), ctx.arg_type(at)?));
-        }
-        return Ok(Some(values));
+    Ok(VariadicValues::new(ctx, args, first)?.map(|all| {
+        let mut values = Vec::with_capacity(all.values.len());
+        values.extend(all.iter().map(|(value, type_oid)| (value.clone(), type_oid)));
+        values
+    }))
+}
+
+/// Appends the text form of a non-NULL value.
+fn push_value(ctx: &CallContext<'_>, value: &Datum, type_oid: Oid, out: &mut Vec<u8>) -> PgResult<()> {
+    match (value, type_oid) {
+        (Datum::Int4(number), types::INT4) => write_int((*number).into(), out),
+        (Datum::Int8(number), types::INT8) => write_int(*number, out),
+        _ => return push_bytes(out, value_text(ctx, value, type_oid)?.as_bytes()),
     }
-    match args.get(first) {
-        Some(Datum::Array(array)) => {
-            Ok(Some(array.elems.iter().map(|value| (value.clone(), array.elem_type)).collect()))
-        }
-        _ => Ok(None),
-    }
+    // This checks the limits.
+    push_bytes(out, &[])
 }
 
 /// Concatenates the non-NULL values with a separator.
-fn join_non_null(ctx: &CallContext<'_>, values: &[(Datum, Oid)], separator: &str) -> PgResult<Datum> {
-    let mut out = String::with_capacity(64);
-    let mut first = true;
-    for (value, type_oid) in values.iter().filter(|(value, _)| !value.is_null()) {
-        if !first {
-            push_text(&mut out, separator)?;
+fn join_non_null(ctx: &CallContext<'_>, values: VariadicValues<'_>, separator: &str) -> PgResult<Datum> {
+    let mut out = Vec::with_capacity(128);
+    for (at, (value, type_oid)) in values.iter().filter(|(value, _)| !value.is_null()).enumerate() {
+        if at > 0 && !separator.is_empty() {
+            push_bytes(&mut out, separator.as_bytes())?;
         }
-        first = false;
-        push_text(&mut out, &value_text(ctx, value, *type_oid)?)?;
+        push_value(ctx, value, type_oid, &mut out)?;
     }
-    Ok(Datum::text(out))
+    into_string(out).map(Datum::text)
 }
 
 fn concat(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    variadic_args(ctx, args, 0)?.map_or(Ok(Datum::Null), |values| join_non_null(ctx, &values, ""))
+    VariadicValues::new(ctx, args, 0)?.map_or(Ok(Datum::Null), |values| join_non_null(ctx, values, ""))
 }
 
 fn concat_ws(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -99,7 +145,7 @@ fn concat_ws(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(Datum::Null) | None => return Ok(Datum::Null),
         Some(separator) => separator.as_str()?,
     };
-    variadic_args(ctx, args, 1)?.map_or(Ok(Datum::Null), |values| join_non_null(ctx, &values, separator))
+    VariadicValues::new(ctx, args, 1)?.map_or(Ok(Datum::Null), |values| join_non_null(ctx, values, separator))
 }
 
 fn invalid_parameter_error(message: impl Into<String>) -> PgError {
@@ -213,17 +259,17 @@ impl FormatParser<'_> {
 }
 
 /// Supplies the arguments of `format()`, in order or by position.
-struct FormatArgs {
-    values: Vec<(Datum, Oid)>,
+struct FormatArgs<'a> {
+    values: VariadicValues<'a>,
     next_index: usize,
 }
 
-impl FormatArgs {
-    fn take(&mut self, position: Option<i32>) -> PgResult<(Datum, Oid)> {
+impl<'a> FormatArgs<'a> {
+    fn take(&mut self, position: Option<i32>) -> PgResult<(&'a Datum, Oid)> {
         if let Some(position) = position {
             self.next_index = position as usize - 1;
         }
-        let value = self.values.get(self.next_index).cloned();
+        let value = self.values.get(self.next_index);
         self.next_index += 1;
         value.ok_or_else(|| invalid_parameter_error("too few arguments for format()"))
     }
@@ -236,14 +282,14 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(template) => template.as_str()?,
     };
     let mut arguments =
-        FormatArgs { values: variadic_args(ctx, args, 1)?.unwrap_or_default(), next_index: 0 };
-    let mut out = String::with_capacity(template.len() + 128);
+        FormatArgs { values: VariadicValues::new(ctx, args, 1)?.unwrap_or_default(), next_index: 0 };
+    let mut out = Vec::with_capacity(template.len() + 128);
     let mut parser = FormatParser { rest: template };
-    while let Some(at) = parser.rest.find('%') {
-        out.push_str(&parser.rest[..at]);
+    while let Some(at) = parser.rest.bytes().position(|byte| byte == b'%') {
+        out.extend_from_slice(&parser.rest.as_bytes()[..at]);
         parser.rest = &parser.rest[at + 1..];
         if parser.peek()? == '%' {
-            out.push('%');
+            out.push(b'%');
             parser.skip_char();
             continue;
         }
@@ -252,15 +298,18 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             FieldWidth::Literal(width) => width,
             FieldWidth::Argument(position) => {
                 let (value, type_oid) = arguments.take(position)?;
-                width_from_argument(ctx, &value, type_oid)?
+                width_from_argument(ctx, value, type_oid)?
             }
         };
         let (value, type_oid) = arguments.take(conversion.argument_position)?;
-        let text = format_value(ctx, conversion.type_char, &value, type_oid)?;
-        append_padded(&mut out, &text, width, conversion.align_left)?;
+        let start = out.len();
+        push_formatted(ctx, conversion.type_char, value, type_oid, &mut out)?;
+        if width != 0 {
+            pad(&mut out, start, width, conversion.align_left)?;
+        }
     }
-    out.push_str(parser.rest);
-    Ok(Datum::text(out))
+    out.extend_from_slice(parser.rest.as_bytes());
+    into_string(out).map(Datum::text)
 }
 
 fn width_from_argument(ctx: &CallContext<'_>, value: &Datum, type_oid: Oid) -> PgResult<i32> {
@@ -275,44 +324,39 @@ fn width_from_argument(ctx: &CallContext<'_>, value: &Datum, type_oid: Oid) -> P
     }
 }
 
-fn format_value<'a>(
+fn push_formatted(
     ctx: &CallContext<'_>,
     kind: char,
-    value: &'a Datum,
+    value: &Datum,
     type_oid: Oid,
-) -> PgResult<Cow<'a, str>> {
-    if value.is_null() {
-        return match kind {
-            's' => Ok(Cow::Borrowed("")),
-            'L' => Ok(Cow::Borrowed("NULL")),
-            _ => Err(PgError::new(
-                code::NULL_VALUE_NOT_ALLOWED,
-                "null values cannot be formatted as an SQL identifier",
-            )),
-        };
+    out: &mut Vec<u8>,
+) -> PgResult<()> {
+    match (kind, value) {
+        ('s', Datum::Null) => Ok(()),
+        ('L', Datum::Null) => push_bytes(out, b"NULL"),
+        (_, Datum::Null) => Err(PgError::new(
+            code::NULL_VALUE_NOT_ALLOWED,
+            "null values cannot be formatted as an SQL identifier",
+        )),
+        ('I', _) => {
+            push_bytes(out, quote_ident_for_session(ctx, &value_text(ctx, value, type_oid)?).as_bytes())
+        }
+        ('L', _) => push_bytes(out, quote_literal(&value_text(ctx, value, type_oid)?).as_bytes()),
+        _ => push_value(ctx, value, type_oid, out),
     }
-    let text = value_text(ctx, value, type_oid)?;
-    Ok(match kind {
-        'I' => Cow::Owned(quote_ident(ctx, &text)),
-        'L' => Cow::Owned(quote_literal(&text)),
-        _ => text,
-    })
 }
 
-fn append_padded(out: &mut String, text: &str, width: i32, align_left: bool) -> PgResult<()> {
+/// Pads the text from `start` on with blanks.
+fn pad(out: &mut Vec<u8>, start: usize, width: i32, align_left: bool) -> PgResult<()> {
     let magnitude = width
         .checked_abs()
         .ok_or_else(|| PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range"))?;
-    let missing = (magnitude as usize).saturating_sub(char_count(text));
-    crate::text::check_value_size(out.len() + text.len() + missing + 4)?;
-    crate::memory::reserve_for_growth(out.as_bytes(), out.capacity(), text.len() + missing)?;
-    let blanks = std::iter::repeat_n(' ', missing);
-    if align_left || width < 0 {
-        out.push_str(text);
-        out.extend(blanks);
-    } else {
-        out.extend(blanks);
-        out.push_str(text);
+    let missing = (magnitude as usize).saturating_sub(str::from_utf8(&out[start..]).map_or(0, char_count));
+    crate::text::check_value_size(out.len() + missing + 4)?;
+    crate::memory::reserve_for_growth(out, out.capacity(), missing)?;
+    out.resize(out.len() + missing, b' ');
+    if !align_left && width > 0 {
+        out[start..].rotate_right(missing);
     }
     Ok(())
 }
