@@ -59,3 +59,16 @@ do $$ declare object oid; bytes bytea; written int; begin
 end $$;
 select lo_get(lo_from_bytea(5002, 'new'));
 rollback;
+-- Every range of an object with holes and short chunks, between two others.
+select lo_from_bytea(6000, 'before'), lo_create(6001), lo_from_bytea(6002, 'after');
+select lo_put(6001, 0, 'short'), lo_put(6001, 4090, 'across chunks'), lo_put(6001, 10240, 'alone'), lo_put(6001, 600000, 'end');
+select lo_put(6001, 3000, convert_to(repeat('over', 2000), 'utf8')), lo_put(6001, 700000, '');
+select md5(string_agg(md5(lo_get(6001, start, len)), '' order by start, len))
+from unnest('{0, 3, 5, 9, 2047, 2048, 10999, 11000, 12288, 300000, 600002, 600003, 602112}'::int[]) start,
+  unnest('{0, 1, 2048, 2049, 9000, 262144, 700000}'::int[]) len;
+begin;
+select lo_open(6001, 393216);
+select lo_lseek(0, 0, 2), lo_truncate(0, 8192), lo_lseek(0, 0, 2), length(lo_get(6001)), lo_truncate(0, 20480), length(lo_get(6001));
+select lo_truncate64(0, 4398046509056), lo_lseek64(0, -2, 2), loread(0, 10), lo_truncate(0, 0), lo_lseek(0, 0, 2);
+commit;
+select lo_get(6000), lo_get(6001), lo_get(6002);

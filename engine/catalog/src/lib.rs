@@ -68,7 +68,7 @@ pub use relation::{
 pub use relkind::{RelKind, RelPersistence};
 pub use sort_orders::{depends_on_sort_order, set_collation_version};
 pub use storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1};
-pub use store::{CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore};
+pub use store::{BreakingRowVisitor, CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};
 pub use text_search_version::{set_text_search_version, upgrade_text_search_version};
 pub use trigger::{TriggerEvent, TriggerTiming};

@@ -9,11 +9,11 @@ use crate::initial_data;
 use crate::invalidation::keys_of_row;
 use crate::page_index::duplicate_key_error;
 use crate::storage_numbers::POSTGRES;
-use crate::store::{RowId, RowVisitor, Store, WriteStore};
+use crate::store::{BreakingRowVisitor, RowId, RowVisitor, Store, WriteStore};
 use crate::system::{SystemCatalog, SystemIndex, system_catalogs};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use parking_lot::{Mutex, RwLock};
-use redoubt_access::IndexKind;
+use redoubt_access::{Direction, IndexKind};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
@@ -64,7 +64,7 @@ impl MemoryStore {
         let mut keys = Vec::with_capacity(catalog.indexes.len());
         for index in &catalog.indexes {
             let key = index_key(catalog, index, row)?;
-            if index.unique && table.find(index.oid, &key).next().is_some() {
+            if index.unique && table.find(index.oid, &key, &key).next().is_some() {
                 return Err(duplicate_key_error(catalog, index, row));
             }
             keys.push((index.oid, key));
@@ -90,11 +90,11 @@ impl MemoryStore {
 }
 
 impl Table {
-    fn find<'a>(&'a self, index: Oid, prefix: &'a [u8]) -> impl Iterator<Item = u32> + 'a {
+    fn find<'a>(&'a self, index: Oid, first: &'a [u8], last: &'a [u8]) -> impl Iterator<Item = u32> + 'a {
         let entries = self.indexes.get(&index).into_iter();
         entries
-            .flat_map(move |entries| entries.range((prefix.to_vec(), 0)..))
-            .take_while(move |((key, _), ())| key.starts_with(prefix))
+            .flat_map(move |entries| entries.range((first.to_vec(), 0)..))
+            .take_while(move |((key, _), ())| key.as_slice() < last || key.starts_with(last))
             .map(|((_, number), ())| *number)
     }
 }
@@ -109,14 +109,30 @@ impl Store for MemoryStore {
         rows.iter().try_for_each(|(number, row)| visit(row_id(*number), row))
     }
 
-    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()> {
+    fn probe_range(
+        &self,
+        index: &'static SystemIndex,
+        keys: [&[Datum]; 2],
+        direction: Direction,
+        visit: &mut BreakingRowVisitor<'_>,
+    ) -> PgResult<()> {
         let catalog = crate::system::system_catalog(index.catalog).expect("an index has its catalog");
-        let prefix = index_prefix(catalog, index, key)?;
-        let found: Vec<(u32, Vec<Datum>)> = match self.tables.read().get(&index.catalog) {
-            Some(table) => table.find(index.oid, &prefix).map(|n| (n, table.rows[&n].clone())).collect(),
+        let (first, last) = (index_prefix(catalog, index, keys[0])?, index_prefix(catalog, index, keys[1])?);
+        let mut found: Vec<(u32, Vec<Datum>)> = match self.tables.read().get(&index.catalog) {
+            Some(table) => {
+                table.find(index.oid, &first, &last).map(|n| (n, table.rows[&n].clone())).collect()
+            }
             None => Vec::new(),
         };
-        found.iter().try_for_each(|(number, row)| visit(row_id(*number), row))
+        if direction == Direction::Backward {
+            found.reverse();
+        }
+        for (number, row) in &found {
+            if visit(row_id(*number), row)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -167,8 +183,14 @@ impl Store for MemoryCatalog {
         self.store.scan(catalog, visit)
     }
 
-    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()> {
-        self.store.probe(index, key, visit)
+    fn probe_range(
+        &self,
+        index: &'static SystemIndex,
+        keys: [&[Datum]; 2],
+        direction: Direction,
+        visit: &mut BreakingRowVisitor<'_>,
+    ) -> PgResult<()> {
+        self.store.probe_range(index, keys, direction, visit)
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::index_key::{index_key, index_prefix};
 use crate::page_store::{PageStore, open_catalog, row_id};
 use crate::storage_numbers::system_rel_node;
-use crate::store::RowVisitor;
+use crate::store::BreakingRowVisitor;
 use crate::system::{SystemCatalog, SystemIndex};
 use redoubt_access::{
     BTree, BTreeScan, BulkBuilder, Direction, Engine, FetchBuf, Heap, IndexInsertResult, KeyRange, Tid,
@@ -12,6 +12,7 @@ use redoubt_access::{
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, PlainEnv, io};
 use redoubt_txn::Xid;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// Opens the btree of a system index in a database.
@@ -24,28 +25,33 @@ pub(crate) fn open_index(
     engine.btree(system_rel_node(if catalog.shared { 0 } else { database }, index.oid))
 }
 
-/// Visits, in index order, the visible rows whose leading index columns equal `key`.
-pub(crate) fn visit_rows_matching_key(
+/// Implements [`crate::Store::probe_range`].
+pub(crate) fn visit_rows_in_range(
     store: &PageStore<'_>,
     catalog: &'static SystemCatalog,
     index: &SystemIndex,
-    key: &[Datum],
-    visit: &mut RowVisitor<'_>,
+    [first, last]: [&[Datum]; 2],
+    direction: Direction,
+    visit: &mut BreakingRowVisitor<'_>,
 ) -> PgResult<()> {
     let database = store.session().database();
     let heap = open_catalog(store.engine(), database, catalog)?;
     let tree = open_index(store.engine(), database, catalog, index)?;
-    let mut scan = BTreeScan::new(tree, KeyRange::prefix(&index_prefix(catalog, index, key)?));
+    let low = index_prefix(catalog, index, first)?;
+    let high = if std::ptr::eq(first, last) { &low } else { &index_prefix(catalog, index, last)? };
+    let mut scan = BTreeScan::new(tree, KeyRange::new(Bound::Included(&low), Bound::Included(high)));
     let mut buf = FetchBuf::default();
     let mut row = Vec::with_capacity(catalog.desc.len());
     let snapshot = store.snapshot();
-    while let Some(entry) = scan.next(Direction::Forward)? {
+    while let Some(entry) = scan.next(direction)? {
         // An entry remains while any version of its row may be visible to some snapshot, so many entries have no row
         // visible to this one.
         let Some(tid) = heap.fetch_from_index(entry.tid, &snapshot, &mut buf)? else { continue };
         row.clear();
         deform(buf.tuple(), &catalog.desc, catalog.desc.len(), &mut row)?;
-        visit(row_id(tid), &row)?;
+        if visit(row_id(tid), &row)?.is_break() {
+            break;
+        }
     }
     Ok(())
 }

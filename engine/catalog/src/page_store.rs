@@ -5,7 +5,9 @@ use crate::invalidation::keys_of_row;
 use crate::relation::Index;
 use crate::rows::{PgAttrdef, PgClass, PgIndex, PgPolicy, PgRewrite, PgTrigger};
 use crate::storage_numbers::{STORAGE_NUMBERS_PER_DATABASE, system_rel_node};
-use crate::store::{CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore, probe_one};
+use crate::store::{
+    BreakingRowVisitor, CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore, probe_one,
+};
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use crate::{index_oids as index, page_index};
@@ -385,9 +387,15 @@ impl Store for PageStore<'_> {
         scan_heap(self.heap(catalog)?, catalog, &self.snapshot(), visit)
     }
 
-    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()> {
+    fn probe_range(
+        &self,
+        index: &'static SystemIndex,
+        keys: [&[Datum]; 2],
+        direction: Direction,
+        visit: &mut BreakingRowVisitor<'_>,
+    ) -> PgResult<()> {
         let catalog = system_catalog(index.catalog).expect("an index has its catalog");
-        page_index::visit_rows_matching_key(self, catalog, index, key, visit)
+        page_index::visit_rows_in_range(self, catalog, index, keys, direction, visit)
     }
 }
 

@@ -4,16 +4,20 @@ use crate::ddl::ObjectAddress;
 use crate::rows::CatalogRow;
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::CatalogView;
-use redoubt_access::IndexKind;
+use redoubt_access::{Direction, IndexKind};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, TidValue};
+use std::ops::ControlFlow;
 
 /// The location of a row. It is meaningful only to the store that returned it.
 pub type RowId = TidValue;
 
 /// A callback that is invoked for each row.
 pub type RowVisitor<'a> = dyn FnMut(RowId, &[Datum]) -> PgResult<()> + 'a;
+
+/// A callback that is invoked for each row until it breaks.
+pub type BreakingRowVisitor<'a> = dyn FnMut(RowId, &[Datum]) -> PgResult<ControlFlow<()>> + 'a;
 
 /// Read access to the catalog rows that are visible to one snapshot.
 pub trait Store {
@@ -32,7 +36,23 @@ pub trait Store {
     ///
     /// # Errors
     /// Fails if a page cannot be read or the visitor fails.
-    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()>;
+    fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()> {
+        self.probe_range(index, [key, key], Direction::Forward, &mut |id, row| {
+            visit(id, row).map(ControlFlow::Continue)
+        })
+    }
+
+    /// Visits the visible rows whose keys lie between two keys or prefixes, both included, until `visit` breaks.
+    ///
+    /// # Errors
+    /// Same as [`Store::probe`].
+    fn probe_range(
+        &self,
+        index: &'static SystemIndex,
+        keys: [&[Datum]; 2],
+        direction: Direction,
+        visit: &mut BreakingRowVisitor<'_>,
+    ) -> PgResult<()>;
 }
 
 /// A modifiable store, plus the other engine services that DDL needs. Each change is visible to the next call.

@@ -6,12 +6,20 @@ use crate::index_oids as index;
 use crate::rows::{PgLargeobject, PgLargeobjectMetadata};
 use crate::store::catalog_for_row_type;
 use crate::view::CatalogView;
+use redoubt_access::Direction;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
+use std::ops::{ControlFlow, RangeInclusive};
 
 const CHUNK_BYTES: u64 = 2048;
+const MAX_CHUNK_NUMBER: u64 = i32::MAX as u64;
 /// The maximum size of a large object in bytes. The limit exists because chunk numbers are of type `integer`.
-pub const MAX_LARGE_OBJECT_BYTES: u64 = i32::MAX as u64 * CHUNK_BYTES;
+pub const MAX_LARGE_OBJECT_BYTES: u64 = MAX_CHUNK_NUMBER * CHUNK_BYTES;
+
+/// Returns the numbers of the chunks that hold the bytes from `start` to before `end`, which must be greater.
+fn chunk_numbers(start: u64, end: u64) -> RangeInclusive<u64> {
+    start / CHUNK_BYTES..=(end - 1) / CHUNK_BYTES
+}
 
 fn chunk_key(oid: Oid, piece: u64) -> [Datum; 2] {
     [Datum::Oid(oid), Datum::Int4(piece as i32)]
@@ -28,59 +36,68 @@ impl CatalogView<'_> {
             .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("large object {oid} does not exist")))
     }
 
-    /// Returns the size of a large object. This scans all of its chunks.
+    /// Returns the size of a large object.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn large_object_size(&self, oid: Oid) -> PgResult<u64> {
-        let Some(last) = self.chunk_numbers(oid)?.into_iter().max() else { return Ok(0) };
-        Ok(last * CHUNK_BYTES + self.read_chunk(oid, last)?.len() as u64)
+        let mut size = 0;
+        self.visit_chunks(oid, 0..=MAX_CHUNK_NUMBER, Direction::Backward, |number, data| {
+            size = number * CHUNK_BYTES + data.len() as u64;
+            ControlFlow::Break(())
+        })?;
+        Ok(size)
     }
 
-    /// Reads up to `length` bytes of a large object at offset `start`. `known_size` is a lower bound on the object's
-    /// size. This function updates it, so that the size need not be computed again at every missing or short chunk.
+    /// Appends up to `length` bytes of a large object, from offset `start` on.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn read_large_object(
+    pub fn read_large_object(&self, oid: Oid, start: u64, length: u64, out: &mut Vec<u8>) -> PgResult<()> {
+        let (end, first) = ((start + length).min(MAX_LARGE_OBJECT_BYTES), out.len());
+        if end <= start {
+            return Ok(());
+        }
+        let position = |offset: u64| first + (offset.clamp(start, end) - start) as usize;
+        self.visit_chunks(oid, chunk_numbers(start, end), Direction::Forward, |number, data| {
+            let offset = number * CHUNK_BYTES;
+            let data = &data[..data.len().min((end - offset).min(CHUNK_BYTES) as usize)];
+            out.resize(position(offset), 0);
+            out.extend_from_slice(data.get(start.saturating_sub(offset) as usize..).unwrap_or_default());
+            ControlFlow::Continue(())
+        })?;
+        if out.len() < position(end) {
+            out.resize(position(self.large_object_size(oid)?), 0);
+        }
+        Ok(())
+    }
+
+    /// Passes the number and the data of each existing chunk to `visit`, until it breaks.
+    fn visit_chunks(
         &self,
         oid: Oid,
-        start: u64,
-        length: u64,
-        known_size: &mut u64,
-    ) -> PgResult<Vec<u8>> {
-        let (mut bytes, mut at, mut end) = (Vec::new(), start, (start + length).min(MAX_LARGE_OBJECT_BYTES));
-        while at < end {
-            let first = at - at % CHUNK_BYTES;
-            let mut piece = self.read_chunk(oid, at / CHUNK_BYTES)?;
-            if first + (piece.len() as u64) < end.min(first + CHUNK_BYTES) && *known_size < end {
-                *known_size = self.large_object_size(oid)?;
-                end = end.min(*known_size).max(at);
-            }
-            let stop = end.min(first + CHUNK_BYTES);
-            piece.resize((stop - first) as usize, 0);
-            bytes.extend_from_slice(&piece[(at - first) as usize..]);
-            at = stop;
+        numbers: RangeInclusive<u64>,
+        direction: Direction,
+        mut visit: impl FnMut(u64, &[u8]) -> ControlFlow<()>,
+    ) -> PgResult<()> {
+        self.store().probe_range(
+            catalog_for_row_type::<PgLargeobject>().index_by_oid(index::LARGEOBJECT_LOID),
+            [&chunk_key(oid, *numbers.start()), &chunk_key(oid, *numbers.end())],
+            direction,
+            &mut |_, row| Ok(visit(row[1].as_int4()?.unsigned_abs().into(), row[2].as_bytes()?)),
+        )
+    }
+
+    /// Returns those of the numbers for which a large object has a chunk, in ascending order.
+    fn existing_chunks(&self, oid: Oid, numbers: RangeInclusive<u64>) -> PgResult<Vec<u64>> {
+        let mut existing = Vec::new();
+        if !numbers.is_empty() {
+            self.visit_chunks(oid, numbers, Direction::Forward, |number, _| {
+                existing.push(number);
+                ControlFlow::Continue(())
+            })?;
         }
-        Ok(bytes)
-    }
-
-    fn read_chunk(&self, oid: Oid, number: u64) -> PgResult<Vec<u8>> {
-        let found = self.probe::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(oid, number))?.pop();
-        Ok(found.map(|row| row.data).unwrap_or_default())
-    }
-
-    fn chunk_numbers(&self, oid: Oid) -> PgResult<Vec<u64>> {
-        let mut numbers = Vec::new();
-        self.store().probe(
-            &catalog_for_row_type::<PgLargeobject>().indexes[0],
-            &[Datum::Oid(oid)],
-            &mut |_, row| {
-                numbers.push(u64::from(row[1].as_int4()?.unsigned_abs()));
-                Ok(())
-            },
-        )?;
-        Ok(numbers)
+        Ok(existing)
     }
 }
 
@@ -118,10 +135,16 @@ impl Ddl<'_> {
             let message = format!("invalid large object write request size: {}", bytes.len());
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         }
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        let existing =
+            self.catalog_view().existing_chunks(oid, chunk_numbers(at, at + bytes.len() as u64))?;
         while !bytes.is_empty() {
             let within = (at % CHUNK_BYTES) as usize;
             let (part, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES as usize - within));
-            self.update_large_object_chunk(oid, at / CHUNK_BYTES, |data| {
+            let may_exist = existing.binary_search(&(at / CHUNK_BYTES)).is_ok();
+            self.update_large_object_chunk(oid, at / CHUNK_BYTES, may_exist, |data| {
                 data.resize(data.len().max(within + part.len()), 0);
                 data[within..][..part.len()].copy_from_slice(part);
             })?;
@@ -136,26 +159,26 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn truncate_large_object(&self, oid: Oid, length: u64) -> PgResult<()> {
         self.remove_chunks(oid, length / CHUNK_BYTES + 1)?;
-        self.update_large_object_chunk(oid, length / CHUNK_BYTES, |data| {
+        self.update_large_object_chunk(oid, length / CHUNK_BYTES, true, |data| {
             data.resize((length % CHUNK_BYTES) as usize, 0)
         })
     }
 
     pub(super) fn remove_chunks(&self, oid: Oid, first: u64) -> PgResult<()> {
-        let mut numbers =
-            self.catalog_view().chunk_numbers(oid)?.into_iter().filter(|number| *number >= first);
-        numbers.try_for_each(|number| {
-            self.remove_all::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(oid, number))
-        })
+        self.catalog_view().existing_chunks(oid, first..=MAX_CHUNK_NUMBER)?.into_iter().try_for_each(
+            |number| self.remove_all::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(oid, number)),
+        )
     }
 
     fn update_large_object_chunk(
         &self,
         loid: Oid,
         number: u64,
+        may_exist: bool,
         edit: impl FnOnce(&mut Vec<u8>),
     ) -> PgResult<()> {
-        let found = self.find::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(loid, number))?.pop();
+        let find = || self.find::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(loid, number));
+        let found = if may_exist { find()?.pop() } else { None };
         let data = found.as_ref().map(|(_, old)| old.data.clone()).unwrap_or_default();
         let mut new = PgLargeobject { loid, pageno: number as i32, data };
         edit(&mut new.data);

@@ -133,7 +133,7 @@ impl OpenLargeObject {
     }
 
     fn read(&mut self, env: &Env<'_>, length: i32) -> PgResult<Vec<u8>> {
-        let (mut bytes, mut reached, length) = (Vec::new(), 0, u64::try_from(length).unwrap_or(0));
+        let (mut bytes, length) = (Vec::new(), u64::try_from(length).unwrap_or(0));
         self.with_catalog_view(env, |view| {
             if length > MAX_READ_BYTES && view.large_object_size(self.oid)? > self.position + MAX_READ_BYTES {
                 return Err(PgError::new(
@@ -144,14 +144,9 @@ impl OpenLargeObject {
             loop {
                 env.session_info.backend.check_for_interrupts()?;
                 let done = bytes.len() as u64;
-                let step = view.read_large_object(
-                    self.oid,
-                    self.position + done,
-                    TRANSFER_CHUNK_BYTES.min(length - done),
-                    &mut reached,
-                )?;
-                bytes.extend_from_slice(&step);
-                if (step.len() as u64) < TRANSFER_CHUNK_BYTES {
+                let step = TRANSFER_CHUNK_BYTES.min(length - done);
+                view.read_large_object(self.oid, self.position + done, step, &mut bytes)?;
+                if (bytes.len() as u64) < done + TRANSFER_CHUNK_BYTES {
                     return Ok(());
                 }
             }
