@@ -37,3 +37,24 @@ reindex table b;
 select sum(rows), sum(ids) from answers;
 create index on b using brin (id) with (pages_per_range = 0);
 create unique index on b using brin (id);
+-- The rows of a range are tested against operands that change from one search to the next.
+create table dense (n int8, at timestamptz, d date, t text, c char(4), x numeric, f float8);
+insert into dense select nullif(i, 77), timestamptz '2026-01-01 00:00+00' + i * interval '1 min', date '2026-01-01' + i / 50,
+  lpad(i::text, 4, '0'), i / 30, i / 8.0, case when i % 400 = 0 then 'NaN' else i / 4.0::float8 end from generate_series(1, 1200) i;
+alter table dense add later int default 5;
+insert into dense (n, later) select i, i % 7 from generate_series(1201, 1300) i;
+create index on dense using brin (n, at, d, t, c, x, f, later, (n % 100)) with (pages_per_range = 4);
+set enable_seqscan = off;
+select k,
+  (select count(*) from dense where n between k * 70 and k * 70 + 9) n,
+  (select count(*) from dense where k * 70 > n and n = any (array[3, 77, 78, 139, 140])) listed,
+  (select count(*) from dense where at >= timestamptz '2026-01-01 00:00+00' + k * interval '1 hour' and at < '2026-01-01 04:00+00') at,
+  (select count(*) from dense where d < timestamp '2026-01-01' + k * interval '36 hours') d,
+  (select count(*) from dense where t > '11' || k) t,
+  (select count(*) from dense where c = (k || ' ')::bpchar) c,
+  (select count(*) from dense where x <= k / 2.0) x,
+  (select count(*) from dense where f > k * 99.5) f,
+  (select count(*) from dense where later = k + 3) later,
+  (select count(*) from dense where n % 100 = k and n > (select 1000 + k)) computed
+from (values (1), (2), (null), (3)) v (k);
+reset enable_seqscan;

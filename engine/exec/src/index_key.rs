@@ -68,11 +68,9 @@ pub fn encode_key<'v>(
                 out.extend_from_slice(&code.to_be_bytes());
             }
             IndexForm::Brin(layout) if value.is_null() => layout.summarize_value(at, None, out),
-            IndexForm::Brin(layout) => layout.summarize_value(
-                at,
-                Some(&crate::brin_key::encode_brin_key(layout.classes[at], column, value)?),
-                out,
-            ),
+            IndexForm::Brin(layout) => {
+                crate::brin_key::summarize_brin_value(layout, (at, column), value, out)?
+            }
             IndexForm::Vector { class, .. } => {
                 return Ok(VectorIndex::encode_key(class, value, out)?.then_some(false));
             }

@@ -11,6 +11,7 @@ use redoubt_page::filter::{
 };
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::program::{Comparison, FastOp};
+use redoubt_plan::scan::{BitmapIndexScan, IndexCondition, IndexTest};
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
 use crate::ExecContext;
@@ -99,6 +100,38 @@ pub(crate) fn prefilter_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Opt
     };
     let conditions: Vec<_> =
         filter.exprs.iter().map_while(|expr| translator.translate_condition(expr, false, 0)).collect();
+    Pushdown::new(&conditions, 0..0, None).filter(Pushdown::can_filter_rows)
+}
+
+/// Returns those of an index scan's conditions that can be tested on the stored bytes of rows. `operands` has the
+/// value that the scan has computed for each of them, if it has one.
+pub(crate) fn index_prefilter_conditions(
+    x: &crate::exec::Exec<'_>,
+    node: &BitmapIndexScan,
+    operands: Vec<Option<Datum>>,
+) -> Option<Pushdown> {
+    if x.ctx.storage.session_interface.pushdown_mode() == PushdownMode::Off {
+        return None;
+    }
+    let translator = PushdownTranslator {
+        env: x.ctx.env,
+        plan: x.plan,
+        frame: &x.frame,
+        range_table_index: node.rt_index,
+    };
+    let translate = |((expr, condition), operand): ((&Expr, &IndexCondition), Option<Datum>)| {
+        let (Expr::Call(call), IndexTest::Compare { type_oid, .. }) = (expr, &condition.test) else {
+            return None;
+        };
+        let [left, right] = call.args.as_slice() else { return None };
+        let side = usize::from(translator.as_column(left).is_some());
+        let ty = Some([left, right][side].ty()).filter(|ty| ty.type_oid == *type_oid)?;
+        let mut call = call.clone();
+        call.args[side] = Expr::Const { value: operand?, ty };
+        translator.translate_condition(&Expr::Call(call), false, 0)
+    };
+    let conditions =
+        Vec::from_iter(node.exprs.iter().zip(&node.conditions).zip(operands).filter_map(translate));
     Pushdown::new(&conditions, 0..0, None).filter(Pushdown::can_filter_rows)
 }
 

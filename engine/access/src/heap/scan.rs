@@ -183,6 +183,13 @@ impl HeapScan {
         self.exhausted_direction = None;
     }
 
+    /// Restarts the scan on one block, and keeps its buffers.
+    pub fn restart_at_block(&mut self, block: BlockNo) {
+        self.end_block = block.saturating_add(1).min(self.heap.nblocks());
+        self.first_block = block.min(self.end_block);
+        self.rewind();
+    }
+
     /// Returns the next row visible to the snapshot, or `None` at the end. Reversing direction then starts from that
     /// end.
     ///

@@ -7,10 +7,11 @@ use crate::bitmap::TidBitmap;
 use crate::counters::NodeScanCounters;
 use crate::exec::Exec;
 use crate::node::Node;
+use crate::pushdown::index_prefilter_conditions;
 use crate::table::{TableOidAndTid, TableReader};
 use redoubt_access::{
     BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan,
-    IndexPrefetcher, KeyRange, MaybeToastedRow, SkipAction, Tid,
+    IndexPrefetcher, KeyRange, MaybeToastedRow, Pushdown, SkipAction, Tid,
 };
 use redoubt_buffer::{AccessHint, BufferPool, ReadAhead};
 use redoubt_error::PgResult;
@@ -37,6 +38,8 @@ pub(crate) struct BitmapScanState {
     pages_read: usize,
     /// The scan of the current page, if it is lossy and so is read in full.
     lossy_scan: Option<Box<HeapScan>>,
+    /// The scan of the last lossy page, for the next one to reuse.
+    finished_lossy_scan: Option<Box<HeapScan>>,
     lossy_read_ahead: ReadAhead,
     buf: FetchBuf<MaybeToastedRow>,
 }
@@ -47,6 +50,8 @@ struct BitmapSearchState {
     counters: Option<NodeScanCounters>,
     ranges: KeyRanges,
     scan: Option<BTreeScan>,
+    /// For a BRIN index, the conditions of the last search that can be tested on the stored bytes of rows.
+    prefilter: Option<Pushdown>,
 }
 
 impl BitmapScanState {
@@ -63,6 +68,7 @@ impl BitmapScanState {
             rows: BlockRows::default(),
             pages_read: 0,
             lossy_scan: None,
+            finished_lossy_scan: None,
             lossy_read_ahead: ReadAhead::default(),
             buf: FetchBuf::without_detoasting(),
         }
@@ -81,6 +87,7 @@ impl BitmapScanState {
 
     fn clear_rows(&mut self) {
         (self.bitmap, self.lossy_scan, self.pages_read) = (None, None, 0);
+        (self.finished_lossy_scan, self.search.prefilter) = (None, None);
         self.tids.clear();
         self.rows.clear();
     }
@@ -98,8 +105,10 @@ impl BitmapScanState {
                 if let window @ 1.. = self.lossy_read_ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
                     heap.read_ahead(bitmap.blocks().take(window).chain([block]), AccessHint::Normal);
                 }
-                self.lossy_scan =
-                    Some(Box::new(HeapScan::for_blocks(heap.clone(), snapshot.clone(), block, block + 1)));
+                let new_scan = || Box::new(HeapScan::for_blocks(heap.clone(), snapshot.clone(), 0, 0));
+                self.lossy_scan
+                    .insert(self.finished_lossy_scan.take().unwrap_or_else(new_scan))
+                    .restart_at_block(block);
                 return Ok(true);
             }
             if self.pages_read.is_multiple_of(BufferPool::PREFETCH_PAGES) {
@@ -153,7 +162,7 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
                 })?,
                 IndexForm::Bloom(layout) => crate::bloom::search_bloom(x, node, layout, &mut bitmap)?,
                 IndexForm::Brin(layout) => search_per_array_element(x, node, |x, element| {
-                    search_brin(x, node, layout, element, &mut bitmap)
+                    search_brin(x, node, layout, element, &mut bitmap, &mut search.prefilter)
                 })?,
             };
             bitmap.normalize();
@@ -334,14 +343,17 @@ fn search_brin<'a>(
     layout: &Arc<BrinLayout>,
     element: CurrentArrayElement<'_>,
     bitmap: &mut TidBitmap,
+    prefilter: &mut Option<Pushdown>,
 ) -> PgResult<u64> {
     /// The number of rows that EXPLAIN reports per page, as in PostgreSQL.
     const EXPLAIN_ROWS_PER_PAGE: u64 = 10;
 
-    let mut wanted = Vec::with_capacity(node.conditions.len());
+    let (mut wanted, mut operands) = (Vec::with_capacity(node.conditions.len()), Vec::new());
     for condition in &node.conditions {
         let at = condition.column;
-        let values = match comparison_operand(x, condition, element)? {
+        let operand = comparison_operand(x, condition, element)?;
+        operands.push(operand.as_ref().map(|(_, value)| value.clone()));
+        let values = match operand {
             None if matches!(condition.test, IndexTest::IsNull) => BrinTest::IsNull,
             None => BrinTest::Between(0..=u128::MAX),
             Some((_, Datum::Null)) => return Ok(0),
@@ -355,6 +367,7 @@ fn search_brin<'a>(
         };
         wanted.push((condition.column, values));
     }
+    *prefilter = index_prefilter_conditions(x, node, operands);
     let storage = x.ctx.storage;
     storage.index_predicate_locker(node.relid, &node.index)?.lock_all_keys();
     let (end, mut pages) = (storage.session_interface.open(node.relid)?.heap.nblocks(), 0);
@@ -385,7 +398,7 @@ impl Node for BitmapScanState {
                 None => (self.rows.pop(), self.recheck),
             };
             let (Some((tid, tuple)), Some(table)) = (row, &self.table) else {
-                self.lossy_scan = None;
+                self.finished_lossy_scan = self.lossy_scan.take();
                 x.ctx.check_for_interrupts()?;
                 continue;
             };
@@ -399,6 +412,12 @@ impl Node for BitmapScanState {
             self.counters.tuples_fetched += 1;
             if recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.search_without_recheck))? {
                 return Ok(true);
+            }
+            // The rows of a range that are not wanted usually come in runs.
+            if let (Some(scan), Some(conditions)) = (&mut self.lossy_scan, &self.search.prefilter) {
+                let skipped = scan.skip_nonmatching_rows(conditions) as u64;
+                self.counters.tuples_fetched += skipped;
+                x.update_stats(self.id, |stats| stats.removed_by_recheck += skipped);
             }
             x.ctx.check_for_interrupts()?;
         }
