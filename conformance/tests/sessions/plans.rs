@@ -80,6 +80,31 @@ fn custom_plans_are_used_only_while_they_are_worthwhile() {
     }
 }
 
+#[test]
+fn execute_plans_a_recurring_text_again_only_if_its_values_matter() {
+    const RUNS: u64 = 30;
+    let port = unused_port();
+    let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
+    let server = start("plans-executed", &["-c", &address, "-c", "autovacuum=off"]);
+    let plans = || read_metrics(port, ["redoubt_plans_total"]).expect("metrics")[0] as u64;
+    server.psql(
+        "CREATE TABLE t AS SELECT i id, (i < 4)::int status FROM generate_series(1, 10000) i;
+         ALTER TABLE t ADD PRIMARY KEY (id); CREATE INDEX ON t (status); ANALYZE t",
+    );
+    for (query, is_kept) in [
+        ("SELECT status FROM t WHERE id = $1".to_string(), true),
+        (format!("SELECT status FROM t WHERE id = $1 /* {} */", "long ".repeat(5000)), true),
+        ("SELECT id FROM t WHERE status = $1".to_string(), false),
+    ] {
+        let before = plans();
+        server.psql(&format!(
+            "DO $$ BEGIN FOR i IN 1..{RUNS} LOOP EXECUTE '{query}' USING i; END LOOP; END $$"
+        ));
+        let made = plans() - before;
+        assert!(if is_kept { made <= 5 } else { made >= RUNS }, "{made} plans for {}", &query[..34]);
+    }
+}
+
 const SCHEMA_SQL: &str = "DROP SCHEMA IF EXISTS a, b CASCADE; CREATE SCHEMA a; CREATE SCHEMA b;
     CREATE TABLE b.t AS SELECT 1 n; CREATE VIEW b.v AS TABLE t; CREATE TYPE b.pair AS (x int);
     CREATE DOMAIN b.d AS int; CREATE FUNCTION b.f() RETURNS int LANGUAGE sql AS 'SELECT 1';

@@ -2,14 +2,13 @@
 
 use crate::routine::RoutineState;
 use redoubt_analyze::Params;
-use redoubt_analyze::query::ColumnType;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env};
 use redoubt_sql::tree::{DmlStatement, FetchDirection, UtilityStatement};
 use redoubt_statement::client::Client;
+pub use redoubt_statement::pipeline::ResultColumns;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::transaction::Transaction;
-use std::sync::Arc;
 
 /// The context in which a routine runs.
 #[derive(Clone, Copy)]
@@ -21,9 +20,6 @@ pub struct Caller<'a> {
     /// The session's interface for running utility statements and cursors.
     pub host: &'a dyn RoutineHost,
 }
-
-/// The names and types of a statement's result columns.
-pub type ResultColumns = Arc<[(Arc<str>, ColumnType)]>;
 
 /// The statement that a cursor reads its rows from.
 #[derive(Clone)]

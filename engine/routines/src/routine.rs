@@ -56,6 +56,7 @@ pub fn with_stack_check<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T
              platform's stack depth limit is adequate.",
         )));
     }
+    tx.state.modes.routine_calls.record();
     let call = depth.descend();
     let result = match stacker::remaining_stack() {
         Some(MIN_FREE_STACK_BYTES..) => run(),

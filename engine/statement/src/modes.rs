@@ -35,6 +35,8 @@ pub struct Modes {
     /// Counts the times that a function has read more of the session than its format settings. A query tree whose
     /// analysis did so cannot be rebuilt identically ([`crate::cached_analysis`]).
     pub(crate) session_reads: EventCounter,
+    /// Counts the calls of users' functions. One that is called during planning may be less immutable than it claims.
+    pub routine_calls: EventCounter,
 }
 
 /// The constraints that one ALTER TABLE will verify, with one scan of each table.
@@ -133,11 +135,17 @@ impl<T: Copy> Drop for ModeGuard<'_, T> {
 
 /// Lets a caller find out whether something happened during a call.
 #[derive(Default)]
-pub(crate) struct EventCounter(Cell<u64>);
+pub struct EventCounter(Cell<u64>);
 
 impl EventCounter {
+    /// Counts an event.
+    #[inline]
     pub fn record(&self) {
         self.0.update(|count| count + 1);
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.0.get()
     }
 
     /// Calls `run`, and also returns whether an event was recorded meanwhile.

@@ -7,7 +7,7 @@ use crate::run::{PlannedStatement, output_columns};
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
-use redoubt_analyze::query::Query;
+use redoubt_analyze::query::{ColumnType, Query};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_catalog::RelKind;
 use redoubt_error::{PgError, PgResult, code};
@@ -76,6 +76,17 @@ pub struct AnalyzedQuery {
     pub param_types: Arc<[Oid]>,
     /// Whether analysis read the current time, as it does for a constant such as `date 'today'`.
     pub has_relative_times: bool,
+}
+
+/// The names and types of a statement's result columns.
+pub type ResultColumns = Arc<[(Arc<str>, ColumnType)]>;
+
+impl AnalyzedQuery {
+    /// Returns the names and types of the columns that the statement returns.
+    pub fn result_columns(&self) -> ResultColumns {
+        let shown = self.query.output_columns().iter().filter(|entry| !entry.junk);
+        shown.map(|entry| (entry.name.clone(), entry.expr.ty())).collect()
+    }
 }
 
 /// What the rewrite step has found out about a query, which its plan must record.

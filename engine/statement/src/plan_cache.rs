@@ -1,16 +1,18 @@
 //! Cached plans. A plan stays valid while the catalog objects that it uses, the search path and the settings are
 //! unchanged, and its tables have not grown much.
 
+mod dynamic;
 mod eviction;
 mod executions;
 mod growth;
 mod plan_choice;
 
+pub use dynamic::{DynamicPlan, DynamicStatement};
 pub use eviction::{EvictedPlan, NameResolutionConditions};
 pub(crate) use executions::ExecutionCache;
 pub use plan_choice::INITIAL_CUSTOM_PLAN_COUNT;
-pub(crate) use plan_choice::MAX_GENERIC_PLAN_PARTITIONS;
 
+use crate::pipeline::AnalyzedQuery;
 use crate::plan_locks::RelationLock;
 use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
@@ -20,7 +22,7 @@ use crate::transaction::Transaction;
 use executions::PlanExecutorStateCache;
 use growth::TableSizeLimits;
 use parking_lot::Mutex;
-use plan_choice::{CustomPlanStats, GenericPlanCost};
+use plan_choice::{CustomPlanStats, GenericPlanCost, MAX_GENERIC_PLAN_PARTITIONS};
 use redoubt_catalog::{CatalogDependencies, CatalogState, DependencyRecording};
 use redoubt_error::{ErrorClass, PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
@@ -182,10 +184,27 @@ pub fn ignore_parameter_value_errors<T>(custom: PgResult<T>) -> PgResult<Option<
 pub(crate) struct PlanningCaches {
     /// The plans of statements sent as text, keyed by their normalized form.
     pub(crate) plans_by_text: RefCell<TextPlanCache>,
+    /// The plans of the texts that PL/pgSQL executes.
+    dynamic_plans: RefCell<dynamic::DynamicPlanCache>,
     pub(crate) planner_cache: PlannerCache,
 }
 
 impl StatementScope<'_> {
+    /// Fails if a statement's parameters choose among too many partitions for a generic plan. This is a trial planning
+    /// pass that stops early, to avoid opening thousands of partitions for a plan that would not be cached.
+    pub(crate) fn check_few_prunable_partitions(
+        &self,
+        analyze: impl FnOnce() -> PgResult<AnalyzedQuery>,
+    ) -> PgResult<()> {
+        if self.tx.state.caches.planning.borrow().planner_cache.partitions.is_empty() {
+            return Ok(());
+        }
+        let query = analyze()?.query;
+        let mut settings = self.tx.planner_settings();
+        settings.max_prunable_partitions = MAX_GENERIC_PLAN_PARTITIONS;
+        self.tx.with_planner(self, &settings, |context| redoubt_plan::plan(query, context)).map(drop)
+    }
+
     /// Checks a plan's privileges and takes its locks. Returns whether any lock is new, like
     /// [`Transaction::lock_tables`].
     fn check_privileges_and_lock(&self, cached: &CachedPlan) -> PgResult<bool> {

@@ -6,7 +6,7 @@
 //! if it suits all values. If any step fails, the statement is planned as written.
 
 use crate::pipeline::PlanOptions;
-use crate::plan_cache::{CachedPlan, MAX_GENERIC_PLAN_PARTITIONS, PlanConditions};
+use crate::plan_cache::{CachedPlan, PlanConditions};
 use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
 use crate::text_map::BoundedTextMap;
@@ -189,21 +189,13 @@ fn plan_parameterized(
     if scope.tx.uses_hint_table() {
         return Ok(None);
     }
-    let tx = scope.tx;
     let recording = scope.catalog().start_recording();
     let params = Params::with_inferred_types(
         literal_params.iter().map(|lifted| declared_type(literals[lifted.literal_index].kind)).collect(),
     );
     let options = PlanOptions::default();
     let analyze = |params| scope.analyze(statement, params, &options);
-    if !tx.state.caches.planning.borrow().planner_cache.partitions.is_empty() {
-        // A trial planning pass that stops early, to avoid opening thousands of partitions for a plan that would not be
-        // cached.
-        let query = analyze(params.clone())?.query;
-        let mut settings = tx.planner_settings();
-        settings.max_prunable_partitions = MAX_GENERIC_PLAN_PARTITIONS;
-        tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
-    }
+    scope.check_few_prunable_partitions(|| analyze(params.clone()))?;
     let planned = scope.rewrite_and_plan(analyze(params)?, &options)?;
     if planned.requires_custom_plan() || planned.constants_evaluated_at_us.is_some() {
         return Ok(None);

@@ -1,15 +1,22 @@
 //! A bounded per-session cache, keyed by statement text.
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxBuildHasher, FxHashMap};
+use std::hash::BuildHasher;
 
 /// The maximum number of cached statements.
 const MAX_CACHED_STATEMENTS: usize = 256;
-/// The maximum length of a statement text that is cached. Longer texts are usually lists of values, and do not recur.
-const MAX_TEXT_BYTES: usize = 16 * 1024;
+/// A text that is longer than this is usually a list of values, and does not recur. It is cached only once it has.
+const LONG_TEXT_BYTES: usize = 16 * 1024;
+/// The maximum total length of the long texts in the cache.
+const MAX_LONG_TEXTS_BYTES: usize = 256 * 1024;
+/// The number of long texts for which the cache remembers that it has refused them.
+const MAX_REFUSED_TEXTS: usize = 16;
 
 /// A bounded map from statement text to a value. Entries that have not been used recently are evicted.
 pub struct BoundedTextMap<T> {
     entries: FxHashMap<String, Entry<T>>,
+    /// The hashes of the long texts that were refused most recently, the latest last.
+    refused_texts: Vec<u64>,
 }
 
 struct Entry<T> {
@@ -20,7 +27,7 @@ struct Entry<T> {
 
 impl<T> Default for BoundedTextMap<T> {
     fn default() -> Self {
-        Self { entries: FxHashMap::default() }
+        Self { entries: FxHashMap::default(), refused_texts: Vec::new() }
     }
 }
 
@@ -37,9 +44,9 @@ impl<T> BoundedTextMap<T> {
         self.entries.remove(text);
     }
 
-    /// Stores a value for a statement text, unless the text is too long.
+    /// Stores a value for a statement text, unless the text is long and has not been offered before.
     pub fn insert(&mut self, text: String, value: T) {
-        if text.len() > MAX_TEXT_BYTES {
+        if text.len() > LONG_TEXT_BYTES && !self.admit_long_text(&text) {
             return;
         }
         if self.entries.len() >= MAX_CACHED_STATEMENTS {
@@ -49,6 +56,24 @@ impl<T> BoundedTextMap<T> {
             self.entries.clear();
         }
         self.entries.insert(text, Entry { value, was_recently_used: false });
+    }
+
+    /// Returns whether a long text may be stored, and makes room for it if so.
+    #[cold]
+    fn admit_long_text(&mut self, text: &str) -> bool {
+        let Some(mut room) = MAX_LONG_TEXTS_BYTES.checked_sub(text.len()) else { return false };
+        let hash = FxBuildHasher.hash_one(text);
+        if !self.refused_texts.contains(&hash) && !self.entries.contains_key(text) {
+            if self.refused_texts.len() == MAX_REFUSED_TEXTS {
+                self.refused_texts.remove(0);
+            }
+            self.refused_texts.push(hash);
+            return false;
+        }
+        self.entries.retain(|other, _| {
+            other.len() <= LONG_TEXT_BYTES || room.checked_sub(other.len()).map(|left| room = left).is_some()
+        });
+        true
     }
 }
 
@@ -68,10 +93,27 @@ mod tests {
     }
 
     #[test]
-    fn long_text_is_not_cached() {
+    fn long_text_is_cached_once_it_recurs() {
         let mut remembered = BoundedTextMap::default();
-        let text = "x".repeat(MAX_TEXT_BYTES + 1);
-        remembered.insert(text.clone(), ());
-        assert_eq!(remembered.get_mut(&text), None);
+        for (bytes, is_cached) in [(LONG_TEXT_BYTES + 1, true), (MAX_LONG_TEXTS_BYTES + 1, false)] {
+            let text = "x".repeat(bytes);
+            remembered.insert(text.clone(), ());
+            assert_eq!(remembered.get_mut(&text), None);
+            remembered.insert(text.clone(), ());
+            assert_eq!(remembered.get_mut(&text).is_some(), is_cached);
+        }
+    }
+
+    #[test]
+    fn long_texts_displace_only_each_other() {
+        let mut remembered = BoundedTextMap::default();
+        remembered.insert("short".into(), ());
+        for number in 0..100 {
+            let text = "x".repeat(LONG_TEXT_BYTES + 1 + number * 500);
+            (0..2).for_each(|_| remembered.insert(text.clone(), ()));
+            assert!(remembered.get_mut(&text).is_some() && remembered.get_mut("short").is_some());
+            let bytes: usize = remembered.entries.keys().map(String::len).sum();
+            assert!(bytes <= MAX_LONG_TEXTS_BYTES + "short".len());
+        }
     }
 }

@@ -15,7 +15,7 @@ use field_params::FieldParams;
 pub(crate) use origin::{FragmentKind, SqlFragment};
 use parking_lot::Mutex;
 pub(crate) use plan_registry::PlanRegistry;
-use redoubt_analyze::query::{ColumnType, Query};
+use redoubt_analyze::query::ColumnType;
 use redoubt_analyze::{NameConflict, Params, RecordFields, VariableName, VariableNames};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
@@ -445,7 +445,7 @@ impl Expression {
                 self.params(machine),
                 &PlanOptions { has_checked_schema_usage, ..options },
             )?;
-            shape.columns = query_columns(&analyzed.query);
+            shape.columns = analyzed.result_columns();
             if values.is_empty() {
                 let param_count = analyzed.param_types.len();
                 shape.field_params =
@@ -454,12 +454,6 @@ impl Expression {
             Ok(analyzed)
         })
     }
-}
-
-pub(super) fn query_columns(query: &Query) -> ResultColumns {
-    let outputs = query.output_columns();
-    let shown = outputs.iter().filter(|entry| !entry.junk);
-    shown.map(|entry| (entry.name.clone(), entry.expr.ty())).collect()
 }
 
 fn untyped_literal_field_mask(statement: &StatementKind) -> u64 {

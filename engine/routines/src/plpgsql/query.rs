@@ -12,12 +12,13 @@ use redoubt_error::Severity;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::TupleStore;
 use redoubt_functions::{Datum, types};
-use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
+use redoubt_sql::tree::{self as ast, FuncCall, StatementKind, UtilityStatement};
 use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::nested_usage::NestedUsageMeter;
-use redoubt_statement::pipeline::PlanOptions;
+use redoubt_statement::plan_cache::{DynamicPlan, DynamicStatement};
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::changes_rows;
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// The rows of a statement, either from a running query or already materialized.
@@ -126,6 +127,8 @@ pub(super) struct DynamicSql {
     pub statements: Vec<ast::Statement>,
     params: Params,
     values: Vec<Datum>,
+    /// Whether the text is a single statement, and has no transition tables to refer to.
+    is_self_contained: bool,
 }
 
 /// The SQL that produced a statement's rows: a static statement in the body, or an EXECUTE.
@@ -328,8 +331,7 @@ impl<'s> Machine<'s> {
                 self.run_utility(utility, origin, BoundParams::from_named(params, values))?
             }
             kind => {
-                let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
-                let (planned, columns) = self.plan_dml(&dml, params, origin)?;
+                let (planned, columns) = self.plan_dml(dynamic, kind, dynamic.is_self_contained)?;
                 Some(RowStream::Running(self.start_plan(planned, values, columns, origin.clone())?))
             }
         })
@@ -341,11 +343,12 @@ impl<'s> Machine<'s> {
         query: &Expression,
         using: &[Expression],
     ) -> PgResult<(CursorQuery, Vec<Datum>, Arc<str>)> {
-        let DynamicSql { origin, statements, params, values } = self.parse_dynamic(query, using)?;
+        let dynamic = self.parse_dynamic(query, using)?;
+        let (statements, params) = (&dynamic.statements, dynamic.params.clone());
         let [statement] = &statements[..] else { return Err(cannot_open_cursor_error("multi-query plan")) };
         let query = match (&statement.kind, statement.kind.as_dml()) {
             (StatementKind::Utility(utility), _) => self.utility_cursor_query(utility, params)?,
-            (_, Some(dml)) => match self.plan_dml(&dml, &params, &origin)?.0 {
+            (_, Some(dml)) => match self.plan_dml(&dynamic, &statement.kind, false)?.0 {
                 planned if changes_rows(&planned.plan) => {
                     CursorQuery::Modifying(planned, Box::new(dml), params)
                 }
@@ -356,7 +359,7 @@ impl<'s> Machine<'s> {
             },
             (_, None) => return Err(PgError::internal("a statement is either planned or a utility")),
         };
-        Ok((query, values, origin.text))
+        Ok((query, dynamic.values, dynamic.origin.text))
     }
 
     /// Builds the cursor query for a utility statement. Returns an error if the statement does not return rows.
@@ -405,29 +408,23 @@ impl<'s> Machine<'s> {
         };
         let given = using.into_iter().map(|value| value.datum);
         let values = given.chain(self.transition_tables.iter().map(|(_, _, rows)| rows.clone())).collect();
-        Ok(DynamicSql { origin, statements, params, values })
+        let is_self_contained = statements.len() == 1 && self.transition_tables.is_empty();
+        Ok(DynamicSql { origin, statements, params, values, is_self_contained })
     }
 
     fn plan_dml(
         &mut self,
-        dml: &DmlStatement,
-        params: &Params,
-        origin: &SqlFragment,
+        DynamicSql { origin, params, values, .. }: &DynamicSql,
+        kind: &StatementKind,
+        is_cacheable: bool,
     ) -> PgResult<(PlannedStatement, ResultColumns)> {
         self.begin_statement()?;
-        let (caller, callers) = (self.caller, self.caller_snapshot.clone());
-        let mut columns: ResultColumns = Arc::new([]);
-        let options = PlanOptions::for_routine(Some(&*origin.text));
-        let planned = caller.tx.run_pipeline(
-            || function_scope(caller.tx, callers.as_ref()),
-            &options,
-            |scope| {
-                let analyzed = scope.analyze(dml, params.clone(), &options)?;
-                columns = super::expression::query_columns(&analyzed.query);
-                Ok(analyzed)
-            },
-        );
-        Ok((planned.map_err(|error| origin.annotate_error(error))?, columns))
+        let (tx, callers) = (self.caller.tx, self.caller_snapshot.as_ref());
+        let statement = DynamicStatement { text: &origin.text, kind, params, values, is_cacheable };
+        let plan = tx.plan_dynamic_statement(&statement, || function_scope(tx, callers));
+        let DynamicPlan { planned, columns, scope } = plan.map_err(|error| origin.annotate_error(error))?;
+        self.cached_scope = scope.map(Rc::new);
+        Ok((planned, columns))
     }
 
     /// Runs a static utility statement from the body, passing the variables that it refers to.

@@ -10,7 +10,7 @@ use redoubt_plan::{NodeKind, Plan, PlanNode};
 use std::mem::discriminant;
 
 /// The maximum number of partitions that a statement may read and still use a generic plan.
-pub(crate) const MAX_GENERIC_PLAN_PARTITIONS: usize = 8;
+pub(super) const MAX_GENERIC_PLAN_PARTITIONS: usize = 8;
 /// The number of custom plans built before the generic plan is compared with them, as in PostgreSQL.
 pub const INITIAL_CUSTOM_PLAN_COUNT: u64 = 5;
 /// The number of executions after which a custom plan is built as a trial, because the parameter values may have
@@ -109,6 +109,12 @@ impl PlannedStatement {
     /// always gets a custom plan, which is what its client expects.
     pub fn requires_custom_plan(&self) -> bool {
         self.plan.is_parameter_sensitive || self.is_expensive_for_all_params()
+    }
+
+    /// Whether this generic plan can be used without ever being compared with a custom plan, and is cheap enough for
+    /// planning to matter.
+    pub(super) fn suits_all_values_untried(&self) -> bool {
+        !self.requires_custom_plan() && !self.has_negligible_planning_cost()
     }
 
     /// Whether the generic plan is expensive for all parameter values.
