@@ -3,7 +3,7 @@
 
 use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_page::Op;
+use redoubt_page::{Op, PatchTarget};
 use redoubt_txn::Xid;
 
 use crate::heap::Heap;
@@ -58,14 +58,22 @@ impl Heap {
         let page = mtr.latch(&pin);
         let old = tuple(mtr.page(page), tid.slot)
             .ok_or_else(|| PgError::data_corrupted(format!("there is no row at {tid}")))?;
-        let Some(row) = change(old)? else { return Ok(None) };
+        let Some(mut row) = change(old)? else { return Ok(None) };
         let room = mtr.page(page).reclaimable_free_bytes() + old.bytes().len();
         if row.len() > room.min(max_bytes) {
             let message = format!("row is too big: size {}, maximum size {}", row.len(), room.min(max_bytes));
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let new = [&old.bytes()[..PRESERVED_HEADER_BYTES], &row[PRESERVED_HEADER_BYTES..]].concat();
-        mtr.change(page, &Op::ReplaceItem { slot: tid.slot - 1, bytes: &new });
+        row[..PRESERVED_HEADER_BYTES].copy_from_slice(&old.bytes()[..PRESERVED_HEADER_BYTES]);
+        // A sequence changes a few bytes for every value, so only those are logged.
+        let slot = tid.slot - 1;
+        let op = match row.iter().zip(old.bytes()).position(|(new, old)| new != old) {
+            Some(first) if row.len() == old.bytes().len() => {
+                Op::PatchBytes { target: PatchTarget::Slot(slot), offset: first as u16, bytes: &row[first..] }
+            }
+            _ => Op::ReplaceItem { slot, bytes: &row },
+        };
+        mtr.change(page, &op);
         Ok(Some(mtr.commit()))
     }
 }
