@@ -65,6 +65,15 @@ pub(super) fn find_failing_column<'f>(
     None
 }
 
+/// Like `partition_point`, but its cost grows with the result instead of the number of items.
+fn count_leading<T>(items: &[T], is_leading: impl Fn(&T) -> bool) -> usize {
+    let mut end = 1;
+    while items.get(end - 1).is_some_and(&is_leading) {
+        end *= 2;
+    }
+    end / 2 + items[end / 2..items.len().min(end - 1)].partition_point(is_leading)
+}
+
 impl BTreeScan {
     /// Tests the current entry against `filter`. If it fails, also skips the following entries that are certain to
     /// fail. The scan cannot change direction after that.
@@ -74,6 +83,12 @@ impl BTreeScan {
             return SkipAction::None;
         };
         let prefix = &key[..start];
+        let (bytes, entries) = (&self.batch.bytes, &self.batch.spans);
+        let following = &entries[self.next_in_batch..];
+        // If the earlier columns have many values, the next entry usually has other ones, and cannot be skipped.
+        if following.first().is_some_and(|entry| !bytes[entry.key.clone()].starts_with(prefix)) {
+            return SkipAction::WithinBatch;
+        }
         let within = |bound: &Option<Vec<u8>>| [prefix, bound.as_deref().unwrap_or_default()].concat();
         // The scan resumes at this key, or below it if scanning backward.
         let bound = match next.map(KeyRange::requested_range) {
@@ -83,9 +98,7 @@ impl BTreeScan {
             }
             None => prefix.to_vec(),
         };
-        let (bytes, entries) = (&self.batch.bytes, &self.batch.spans);
-        let passed = entries[self.next_in_batch..]
-            .partition_point(|entry| (bytes[entry.key.clone()] < *bound) == is_forward);
+        let passed = count_leading(following, |entry| (bytes[entry.key.clone()] < *bound) == is_forward);
         self.next_in_batch += passed;
         let is_last = matches!(
             self.state,
@@ -103,5 +116,16 @@ impl BTreeScan {
         );
         self.rescan(rest);
         if self.range.is_empty { SkipAction::WithinBatch } else { SkipAction::SearchFromRoot }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn leading_items_are_counted_for_every_length() {
+        for len in 0..40 {
+            let items = Vec::from_iter(0..len);
+            (0..=len).for_each(|count| assert_eq!(super::count_leading(&items, |item| *item < count), count));
+        }
     }
 }
