@@ -69,6 +69,7 @@ fn datafusion_is_chosen_when_it_is_cheaper() {
         ),
         ("SELECT sum(g) FROM generate_series(1, 100000) g, (SELECT max(id) FROM t) m", "Aggregate"),
         ("SELECT jsonb_agg(doc) FROM t", "Aggregate"),
+        ("SELECT percentile_disc(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY id) FROM t", "Custom Scan"),
         // These queries still use their indexes.
         ("SELECT count(*) FROM t WHERE doc @> '{\"price\": 1}'", "Aggregate"),
         ("SELECT max(day) FROM t JOIN generate_series(1, 20) g ON id = g", "Aggregate"),

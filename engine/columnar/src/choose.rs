@@ -359,8 +359,10 @@ fn choose_subtrees(
 ///   comparison would do.
 fn prefers_row_executor(plan: &Plan, node: NodeId) -> bool {
     let nests = |call: &AggCall| {
-        lacks_vector_kernels(call.result_type)
-            && matches!(&call.expr, Expr::Aggregate(call) if call.arg_types.iter().copied().any(lacks_vector_kernels))
+        let Expr::Aggregate(aggregate) = &call.expr else { return false };
+        // Direct arguments, such as an array of percentiles, are not read from the rows.
+        let mut aggregated = aggregate.arg_types.iter().skip(aggregate.direct_args).copied();
+        lacks_vector_kernels(call.result_type) && aggregated.any(lacks_vector_kernels)
     };
     match &plan.nodes[node.index()].kind {
         NodeKind::Append { pruning: Some(_), .. } => true,
