@@ -80,3 +80,8 @@ select jsonb_strip_nulls('[null, {"a": [null]}]', true), json_strip_nulls('[null
 -- Only objects of jsonb take JSON's null for absent.
 select json_object('a': 1, 'a': 'null'::jsonb, 'b': 'null'::json absent on null), json_object('a': 'null'::json absent on null),
   json_objectagg('a': 'null'::jsonb absent on null), json_array('null'::jsonb);
+-- Numbers that fit a column of JSON_TABLE, and those that do not.
+select * from json_table('[1, -2147483649, 1.0, 1.255, 1e2, 99999999999999999999, "7"]', '$[*]'
+  columns (i int path '$', b int8 path '$', n numeric(5, 2) path '$', u numeric path '$'));
+select * from json_table('[1.5]', '$[*]' columns (i int path '$' error on error));
+select json_query('1.0', '$' returning int omit quotes), json_query('12', '$' returning int8 omit quotes), json_value('1.255', '$' returning numeric(3, 2));

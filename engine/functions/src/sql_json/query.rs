@@ -245,6 +245,10 @@ impl PreparedClause<'_> {
                 convert_document(value, self.base_type, self.typmod, self.call.ctx.env)
             }
             Jsonb::String(text) => self.convert_text(text),
+            // These types take a number without its text.
+            Jsonb::Number(_) if matches!(self.base_type, types::INT4 | types::INT8 | types::NUMERIC) => {
+                convert_document(value, self.base_type, self.typmod, self.call.ctx.env)
+            }
             _ => self.convert_text(&value.to_text()),
         }
     }
