@@ -60,8 +60,9 @@ pub(crate) fn catalog_by_name(name: &str) -> &'static SystemCatalog {
 
 /// Whether a relation of this OID is a system catalog or an index of one.
 pub fn is_system_relation(oid: Oid) -> bool {
-    system_catalog(oid).is_some()
-        || SYSTEM_CATALOGS.iter().any(|catalog| catalog.indexes.iter().any(|index| index.oid == oid))
+    let is_index_of = |catalog: &SystemCatalog| catalog.indexes.iter().any(|index| index.oid == oid);
+    redoubt_version::is_built_in(oid)
+        && (system_catalog(oid).is_some() || SYSTEM_CATALOGS.iter().any(is_index_of))
 }
 
 impl SystemCatalog {

@@ -49,7 +49,8 @@ pub fn all_keywords() -> impl Iterator<Item = (&'static str, KeywordCategory, bo
 
 fn lookup(word: &str) -> Option<&'static KeywordEntry> {
     let table = keyword_table(PostgresVersion::current());
-    table.binary_search_by(|e| e.word.cmp(word)).ok().map(|i| &table[i])
+    // Most comparisons end at the first byte, so a call of `memcmp` does not pay.
+    table.binary_search_by(|e| e.word.bytes().cmp(word.bytes())).ok().map(|i| &table[i])
 }
 
 fn keyword_table(version: PostgresVersion) -> &'static [KeywordEntry] {

@@ -87,7 +87,7 @@ impl CachedPlan {
         // A single scan whose estimate is not a guess reads only the requested rows. If those are few, any such plan is
         // good enough.
         let may_gain = generic.is_parameter_sensitive
-            || count_scans(generic) > 1
+            || has_several_scans(generic)
             || custom.has_negligible_planning_cost();
         let pays = may_gain && !plans_have_same_shape(generic, &custom.plan);
         let mut made = self.custom_plan_stats.lock();
@@ -141,8 +141,8 @@ impl PlannedStatement {
     }
 }
 
-fn count_scans(plan: &Plan) -> usize {
-    plan.nodes.iter().filter_map(|node| node.kind.scanned_rt_index()).count()
+fn has_several_scans(plan: &Plan) -> bool {
+    plan.nodes.iter().filter_map(|node| node.kind.scanned_rt_index()).nth(1).is_some()
 }
 
 /// Whether two plans of a statement have the same nodes and indexes, and the same number of expression steps per row.
