@@ -74,7 +74,9 @@ update knob set n = 2;
 select run('select claims_immutable()', 0);
 create function speaks() returns int immutable language plpgsql as $$ begin raise notice 'planned'; return 1; end $$;
 select run('select speaks()', 0);
+\set VERBOSITY sqlstate
 select run('select now()::timestamp(9) is null', 0);
+\set VERBOSITY default
 select run($$select 'now'::timestamptz = now()$$, 0);
 select run($$select 'now'::timestamptz = now()$$, 0);
 set datestyle = iso, dmy;

@@ -94,7 +94,7 @@ fn execute_plans_a_recurring_text_again_only_if_its_values_matter() {
     for (query, is_kept) in [
         ("SELECT status FROM t WHERE id = $1".to_string(), true),
         (format!("SELECT status FROM t WHERE id = $1 /* {} */", "long ".repeat(5000)), true),
-        ("SELECT id FROM t WHERE status = $1".to_string(), false),
+        ("SELECT id FROM t WHERE status = $1 ORDER BY id DESC LIMIT 20".to_string(), false),
     ] {
         let before = plans();
         server.psql(&format!(
