@@ -6,17 +6,18 @@ use crate::relation::Index;
 use crate::rows::{PgAttrdef, PgClass, PgIndex, PgPolicy, PgRewrite, PgTrigger};
 use crate::storage_numbers::{STORAGE_NUMBERS_PER_DATABASE, system_rel_node};
 use crate::store::{
-    BreakingRowVisitor, CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore, probe_one,
+    BreakingRowVisitor, CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore, check_modify_result,
+    probe_one,
 };
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use crate::{index_oids as index, page_index};
 use redoubt_access::{
-    Direction, Engine, FetchBuf, Heap, HeapScan, IndexKind, InsertOptions, TableId, Tid, TmResult,
-    UpdateOptions, deform, form_tuple,
+    Direction, Engine, FetchBuf, Heap, HeapScan, IndexKind, InsertOptions, TableId, Tid, UpdateOptions,
+    deform, form_tuple,
 };
 use redoubt_buffer::RelNode;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_page::Lsn;
 use redoubt_txn::{CommandId, Isolation, LockMode, LockOutcome, LockTag, LockWait, Snapshot, Txn, Xid};
@@ -590,19 +591,5 @@ impl WriteStore for PageStore<'_> {
         };
         self.txn.lock(tag, LockMode::AccessExclusive, LockWait::Block)?;
         Ok(())
-    }
-}
-
-/// Converts the result of a heap update or delete into an error unless it succeeded. A concurrent change by another
-/// transaction is not retried.
-fn check_modify_result(result: TmResult) -> PgResult<()> {
-    match result {
-        TmResult::Ok => Ok(()),
-        TmResult::SelfModified { .. } => Err(PgError::internal("tuple already updated by self")),
-        TmResult::Updated { .. } => Err(PgError::internal("tuple concurrently updated")),
-        TmResult::Deleted { .. } => Err(PgError::internal("tuple concurrently deleted")),
-        TmResult::Invisible | TmResult::WouldBlock => {
-            Err(PgError::internal(format!("unexpected result of changing a catalog row: {result:?}")))
-        }
     }
 }

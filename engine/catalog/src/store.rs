@@ -4,9 +4,9 @@ use crate::ddl::ObjectAddress;
 use crate::rows::CatalogRow;
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::CatalogView;
-use redoubt_access::{Direction, IndexKind};
+use redoubt_access::{Direction, IndexKind, TmResult};
 use redoubt_buffer::RelNode;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, TidValue};
 use std::ops::ControlFlow;
 
@@ -231,4 +231,18 @@ pub(crate) fn probe_rows_without_ids<R: CatalogRow>(
 /// Returns the row with this key in a unique index, if there is one.
 pub(crate) fn probe_one<R: CatalogRow>(store: &dyn Store, index: u32, key: &[Datum]) -> PgResult<Option<R>> {
     Ok(probe_rows(store, index, key)?.pop().map(|(_, row)| row))
+}
+
+/// Converts the result of a heap update or delete into an error unless it succeeded. A concurrent change by another
+/// transaction is not retried.
+pub(crate) fn check_modify_result(result: TmResult) -> PgResult<()> {
+    match result {
+        TmResult::Ok => Ok(()),
+        TmResult::SelfModified { .. } => Err(PgError::internal("tuple already updated by self")),
+        TmResult::Updated { .. } => Err(PgError::internal("tuple concurrently updated")),
+        TmResult::Deleted { .. } => Err(PgError::internal("tuple concurrently deleted")),
+        TmResult::Invisible | TmResult::WouldBlock => {
+            Err(PgError::internal(format!("unexpected result of changing a catalog row: {result:?}")))
+        }
+    }
 }
