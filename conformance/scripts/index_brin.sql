@@ -57,4 +57,7 @@ select k,
   (select count(*) from dense where later = k + 3) later,
   (select count(*) from dense where n % 100 = k and n > (select 1000 + k)) computed
 from (values (1), (2), (null), (3)) v (k);
+-- A row that fails one branch of an OR may pass the other.
+select count(*), sum(n) from dense where n = 20 or t = '0030' or x between 5 and 6;
+select count(*), sum(n) from dense where n % 100 < 3 and 500 > n;
 reset enable_seqscan;
