@@ -177,7 +177,7 @@ impl<'s> Transaction<'s> {
                 true => Reuse::Plan(Box::new(cached), columns.clone()),
                 false => Reuse::Nothing(cached.conditions),
             });
-        Ok((is_usable.then(|| DynamicPlan { planned, columns, scope: None }), reuse))
+        Ok((is_usable.then_some(DynamicPlan { planned, columns, scope: None }), reuse))
     }
 
     /// Builds a custom plan, or the generic one if `param_values` is empty.
