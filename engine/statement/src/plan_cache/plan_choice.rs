@@ -10,7 +10,7 @@ use redoubt_plan::{NodeKind, Plan, PlanNode};
 use std::mem::discriminant;
 
 /// The maximum number of partitions that a statement may read and still use a generic plan.
-pub(crate) const MAX_GENERIC_PLAN_PARTITIONS: usize = 8;
+pub(super) const MAX_GENERIC_PLAN_PARTITIONS: usize = 8;
 /// The number of custom plans built before the generic plan is compared with them, as in PostgreSQL.
 pub const INITIAL_CUSTOM_PLAN_COUNT: u64 = 5;
 /// The number of executions after which a custom plan is built as a trial, because the parameter values may have
@@ -87,7 +87,7 @@ impl CachedPlan {
         // A single scan whose estimate is not a guess reads only the requested rows. If those are few, any such plan is
         // good enough.
         let may_gain = generic.is_parameter_sensitive
-            || count_scans(generic) > 1
+            || has_several_scans(generic)
             || custom.has_negligible_planning_cost();
         let pays = may_gain && !plans_have_same_shape(generic, &custom.plan);
         let mut made = self.custom_plan_stats.lock();
@@ -109,6 +109,12 @@ impl PlannedStatement {
     /// always gets a custom plan, which is what its client expects.
     pub fn requires_custom_plan(&self) -> bool {
         self.plan.is_parameter_sensitive || self.is_expensive_for_all_params()
+    }
+
+    /// Whether this generic plan can be used without ever being compared with a custom plan, and is cheap enough for
+    /// planning to matter.
+    pub(super) fn suits_all_values_untried(&self) -> bool {
+        !self.requires_custom_plan() && !self.has_negligible_planning_cost()
     }
 
     /// Whether the generic plan is expensive for all parameter values.
@@ -135,8 +141,8 @@ impl PlannedStatement {
     }
 }
 
-fn count_scans(plan: &Plan) -> usize {
-    plan.nodes.iter().filter_map(|node| node.kind.scanned_rt_index()).count()
+fn has_several_scans(plan: &Plan) -> bool {
+    plan.nodes.iter().filter_map(|node| node.kind.scanned_rt_index()).nth(1).is_some()
 }
 
 /// Whether two plans of a statement have the same nodes and indexes, and the same number of expression steps per row.
