@@ -236,7 +236,7 @@ impl SegmentCore {
         }
         self.writer_connection = Some(from);
         if let Some(inquiry) = &mut self.loss_inquiry {
-            inquiry.writer_tail.get_or_insert(append.pg_tail);
+            inquiry.note_append(&append);
         }
         self.record_received_lsns(&append);
         self.join_if_caught_up();

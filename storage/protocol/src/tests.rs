@@ -10,6 +10,7 @@ mod fuzz_targets;
 mod history_tables;
 mod hostile;
 mod image_tables;
+mod loss_tables;
 mod membership_tables;
 mod quorum_tables;
 mod recovery_tables;

@@ -5,6 +5,7 @@
 //! messages. Everything else is decided here and in `recovery_decision`. Every message is idempotent, and `on_tick`
 //! resends it until there is a response.
 
+mod confirmation;
 mod copy_pacing;
 mod early_reads;
 mod group_progress;
@@ -61,6 +62,8 @@ struct SegmentProgress {
     history_epoch: VolumeEpoch,
     membership_epoch: MembershipEpoch,
     is_undamaged: bool,
+    /// Whether the segment's report was still true after a write quorum had promised (README, rule 32).
+    is_report_confirmed: bool,
     /// Whether the segment can serve page reads, because it has stored a truncation history from this recovery.
     can_serve_reads: bool,
     copy_pacer: CopyPacer,
@@ -72,6 +75,8 @@ struct SegmentProgress {
 struct GroupRecoveryProgress {
     reports: GroupSealReports,
     segments: Vec<SegmentProgress>,
+    /// The ID of the requests to confirm the reports, once one has been sent.
+    confirmation_request: Option<RequestId>,
 }
 
 /// The state machine that recovers and opens a volume for a new writer.
@@ -118,6 +123,7 @@ impl RecoveryCore {
         let groups = memberships.into_iter().map(|membership| GroupRecoveryProgress {
             segments: membership.members().iter().map(|m| SegmentProgress::new(m.segment)).collect(),
             reports: GroupSealReports { membership, reports: Vec::new() },
+            confirmation_request: None,
         });
         RecoveryCore {
             epoch,
@@ -180,12 +186,14 @@ impl RecoveryCore {
         for candidate in self.groups.iter_mut().flat_map(|g| &mut g.segments) {
             candidate.copy_pacer.on_tick();
         }
+        (0..self.groups.len() as u32).for_each(|pg| self.request_confirmations(PgId::new(pg)));
         self.send_pending_requests();
     }
 
     fn dispatch_message(&mut self, message: &Message) {
         match message {
             Message::SealReport(report) => self.on_report(report),
+            Message::Status(status) => self.on_confirmation(status),
             Message::HistoryWritten(written) => self.on_history_written(written),
             Message::MembershipWritten(written) => self.on_membership_written(written),
             Message::SegmentLookupReply(held) => self.on_lookup_reply(held),
@@ -255,8 +263,7 @@ impl RecoveryCore {
         let (epoch, is_contested) = (self.epoch, self.shows_epoch_conflict(report));
         let base = self.decision.as_ref().map(|d| Arc::clone(&d.base_history));
         let Some(group) = self.groups.get_mut(report.from.pg.get() as usize) else { return };
-        let known = group.reports.reports.iter().any(|r| r.from == report.from);
-        if report.volume_epoch != epoch || known {
+        if report.volume_epoch != epoch || !group.awaits_report(report.from.segment, self.is_sealed) {
             return;
         }
         let Some(candidate) = group.segment_mut(report.from.segment) else { return };
@@ -268,7 +275,11 @@ impl RecoveryCore {
         candidate.membership_epoch = report.membership.epoch();
         candidate.is_undamaged = report.is_healthy();
         candidate.scl = base.and_then(|base| reported_scl_after_truncation(report, &base));
+        group.reports.reports.retain(|earlier| earlier.from != report.from);
         group.reports.reports.push(report.clone());
+        if group.confirmation_request.is_none() {
+            self.request_confirmations(report.from.pg);
+        }
         if report.from.pg == PgId::new(0) {
             self.check_for_unknown_groups();
         }
@@ -288,6 +299,9 @@ impl RecoveryCore {
     /// Tries to decide where the volume's log ends. Returns whether the states that the segments have reported were
     /// enough to decide.
     fn try_decide_recovered_state(&mut self, promises: RequiredSealQuorum) -> bool {
+        if !self.are_reports_confirmed() {
+            return false;
+        }
         let reports: Vec<GroupSealReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
         match decide_recovery_with_quorum(
             self.epoch,
@@ -353,7 +367,7 @@ impl RecoveryCore {
     fn send_seals(&mut self) {
         let volume_epoch = self.epoch;
         for to in self.matching_addresses(|g, c| {
-            !g.has_reported(c.segment) && c.seal_sent_tick != Some(self.tick_count)
+            g.awaits_report(c.segment, self.is_sealed) && c.seal_sent_tick != Some(self.tick_count)
         }) {
             if let Some(candidate) = self.groups[to.pg.get() as usize].segment_mut(to.segment) {
                 candidate.seal_sent_tick = Some(self.tick_count);

@@ -85,6 +85,8 @@ pub enum Script {
     HostLostForGood,
     /// Two hosts lose their slots. They must serve again, and are then needed for the write quorum.
     SlotsLost,
+    /// Three hosts restart with corrupt logs, and get the lost records from their peers. The next recovery needs them.
+    LogsCorrupt,
     /// A full segment answers its peers, but gets no records or pages until a tail has substituted for it.
     FullSegmentLags,
 }
@@ -118,6 +120,7 @@ impl Script {
         Script::LastCopyIsDisplaced,
         Script::HostLostForGood,
         Script::SlotsLost,
+        Script::LogsCorrupt,
         Script::FullSegmentLags,
     ];
 
@@ -169,6 +172,7 @@ impl Script {
             Script::LastCopyLeaves => "last-copy-leaves",
             Script::LastCopyIsDisplaced => "last-copy-displaced",
             Script::SlotsLost => "slots-lost",
+            Script::LogsCorrupt => "logs-corrupt",
             Script::FullSegmentLags => "full-segment-lags",
         }
     }
@@ -221,6 +225,7 @@ impl World {
             Script::LastCopyLeaves => self.replace_last_copy(),
             Script::LastCopyIsDisplaced => self.displace_last_copy(),
             Script::SlotsLost => self.lose_slots(),
+            Script::LogsCorrupt => self.corrupt_logs(),
             Script::FullSegmentLags => self.run_lagging_full_segment_script(),
             Script::HostLostForGood => self.lose_host_for_good(),
         }

@@ -294,7 +294,12 @@ fn a_node_with_a_corrupt_log_votes_only_once_it_has_what_its_peers_have() {
             assert!(!node.status().is_undamaged);
         }
         node.seal(3);
-        node.gossip(2, |ask| answer_status(ask, |peer| (peer <= 4).then_some([2, 0, peer_scl])));
+        node.gossip(2, |ask| match answer_status(ask, |peer| (peer <= 4).then_some([2, 0, peer_scl]))? {
+            Message::Status(status) => {
+                Some(Message::Status(Status { volume_epoch: VolumeEpoch::new(3), ..status }))
+            }
+            other => Some(other),
+        });
         node.restart();
         assert_eq!(node.status().is_undamaged, is_repaired);
     }

@@ -22,27 +22,53 @@ pub enum SuspectedLoss {
 #[derive(Debug)]
 pub(super) struct LossInquiry {
     loss: SuspectedLoss,
+    /// The segment's promise when it restarted. It has acknowledged no record under a later epoch.
+    epoch_at_restart: VolumeEpoch,
     answers: BTreeMap<SegmentId, Status>,
-    /// The `pg_tail` of the first append that the segment has accepted.
-    pub(super) writer_tail: Option<Lsn>,
+    /// The newest writer from which the segment has accepted an append, and the last record that this writer may
+    /// believe it to have.
+    writer_tail: Option<(VolumeEpoch, Lsn)>,
+}
+
+impl LossInquiry {
+    /// Notes an accepted append. A writer sends only batches that end above what the segment has acknowledged. It sends a
+    /// damaged segment no positions whose `pg_tail` is below that.
+    #[cold]
+    pub(super) fn note_append(&mut self, append: &Append) {
+        if self.writer_tail.is_none_or(|(epoch, _)| epoch < append.epochs.volume) {
+            let last_lsn = append.batch.as_ref().map_or(Lsn::ZERO, |batch| batch.summary().last_lsn());
+            self.writer_tail = Some((append.epochs.volume, last_lsn.max(append.pg_tail)));
+        }
+    }
+
+    /// Whether the answer of a peer with this promise counts. A lost record may still be on its way to a peer that has not
+    /// fenced the record's sender, and would then complete a quorum with the acknowledgement from before the restart.
+    fn counts_answers_under(&self, promise: VolumeEpoch) -> bool {
+        self.loss == SuspectedLoss::Promises || promise > self.epoch_at_restart
+    }
 }
 
 impl SegmentCore {
     /// Marks a segment that has just been restored as damaged, until its peers or a writer show what it has lost.
     pub fn suspect_loss(&mut self, loss: SuspectedLoss) {
         self.is_undamaged = false;
-        self.loss_inquiry = Some(Box::new(LossInquiry { loss, answers: BTreeMap::new(), writer_tail: None }));
+        self.loss_inquiry = Some(Box::new(LossInquiry {
+            loss,
+            epoch_at_restart: self.durable_control.volume_epoch,
+            answers: BTreeMap::new(),
+            writer_tail: None,
+        }));
     }
 
-    /// Whether a loss is suspected, and the segment does not yet have the records that a writer has reported as durable.
+    /// Whether a loss is suspected, and the segment does not yet have the records that a writer may rely on.
     pub fn suspects_loss(&self) -> bool {
         self.loss_inquiry
             .as_ref()
-            .is_some_and(|inquiry| inquiry.writer_tail.is_none_or(|tail| self.scl() < tail))
+            .is_some_and(|inquiry| inquiry.writer_tail.is_none_or(|(_, tail)| self.scl() < tail))
     }
 
-    /// Whether the peers' answers show that the segment lacks no record that it may have acknowledged. This needs no
-    /// writer, so it also lets a volume open that has too few undamaged segments otherwise.
+    /// Whether the peers' answers show that the segment lacks no record that it may have acknowledged. This happens
+    /// during a recovery, so it lets a volume open that has too few undamaged segments otherwise.
     pub fn is_loss_refuted_by_peers(&self) -> bool {
         let Some(inquiry) = self.open_inquiry() else { return false };
         let history_epoch = self.durable_control.history.epoch();
@@ -76,18 +102,25 @@ impl SegmentCore {
 
     /// Whether the segment needs more answers about its loss.
     pub(crate) fn must_ask_about_loss(&self) -> bool {
-        self.open_inquiry().is_some_and(|inquiry| !self.has_enough_answers(inquiry))
-            && !self.is_removed_from_group()
+        self.open_inquiry().is_some_and(|inquiry| {
+            inquiry.counts_answers_under(self.newest_control.volume_epoch)
+                && !self.has_enough_answers(inquiry)
+        }) && !self.is_removed_from_group()
     }
 
     pub(super) fn note_answer_about_loss(&mut self, status: &Status) {
-        if let Some(inquiry) = &mut self.loss_inquiry {
+        if let Some(inquiry) = &mut self.loss_inquiry
+            && inquiry.counts_answers_under(status.volume_epoch)
+        {
             inquiry.answers.insert(status.from.segment, *status);
         }
     }
 
+    /// Returns the inquiry, unless it is about promises and an accepted append has settled those.
     fn open_inquiry(&self) -> Option<&LossInquiry> {
-        self.loss_inquiry.as_deref().filter(|inquiry| inquiry.writer_tail.is_none())
+        let is_open =
+            |inquiry: &&LossInquiry| inquiry.loss == SuspectedLoss::Records || inquiry.writer_tail.is_none();
+        self.loss_inquiry.as_deref().filter(is_open)
     }
 
     /// Whether every write quorum has an undamaged member that has answered.

@@ -557,3 +557,18 @@ fn pipelined_batches_go_to_all_segments_and_advance_the_vdl_in_order() {
     assert_eq!(core.vdl(), lsn(51));
     assert_eq!([(); 2].map(|()| commit(&mut core)), [6, 0]);
 }
+
+#[test]
+fn a_damaged_segment_gets_no_positions_below_the_records_that_it_has_acknowledged() {
+    let mut core = writer();
+    append(&mut core, &[1]);
+    sent_appends(&mut core, 1);
+    ack(&mut core, 1, 51);
+    core.on_connected(segment_address(1));
+    core.on_message(&Message::Status(Status { is_undamaged: false, ..status(1, 9, 3, 1) }));
+    core.announce_lsns();
+    assert_eq!(sent_appends(&mut core, 1), []);
+    ack_from_segments(&mut core, 2..=4, 51);
+    core.announce_lsns();
+    assert_eq!(Vec::from_iter(sent_appends(&mut core, 1).iter().map(|append| append.pg_tail)), [lsn(51)]);
+}

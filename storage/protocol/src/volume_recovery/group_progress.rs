@@ -11,6 +11,7 @@ impl SegmentProgress {
             history_epoch: VolumeEpoch::ZERO,
             membership_epoch: MembershipEpoch::default(),
             is_undamaged: false,
+            is_report_confirmed: false,
             can_serve_reads: false,
             copy_pacer: CopyPacer::new(),
             seal_sent_tick: None,
@@ -30,6 +31,12 @@ impl GroupRecoveryProgress {
 
     pub(super) fn has_reported(&self, segment: SegmentId) -> bool {
         self.reports.reports.iter().any(|r| r.from.segment == segment)
+    }
+
+    /// Whether the recovery still wants a segment's report. Until sealing is complete it asks a damaged segment again,
+    /// because that segment's peers may have refuted its loss (README, rule 31).
+    pub(super) fn awaits_report(&self, segment: SegmentId, is_sealed: bool) -> bool {
+        !self.reports.reports.iter().any(|r| r.from.segment == segment && (r.is_undamaged || is_sealed))
     }
 
     /// Recomputes each segment's SCL from the records that it reported, leaving out those truncated by the history that

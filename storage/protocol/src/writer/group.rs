@@ -241,6 +241,8 @@ impl ProtectionGroupState {
         }
         let batch = self.next_batch(at);
         let link = &mut self.segment_links[at];
+        // A damaged segment would take this tail for all that it needs (README, rule 31).
+        link.must_send_vdl_and_read_floor &= !link.is_damaged || link.scl <= self.tail_lsn;
         if batch.is_none() && !link.must_send_vdl_and_read_floor {
             if core::mem::take(&mut link.must_query_vdl_and_read_floor) {
                 send(node, Message::StatusRequest(StatusRequest { to, request: context.request }));
@@ -373,6 +375,7 @@ impl ProtectionGroupState {
             link.confirmed_vdl_and_read_floor = (status.has_caught_up_once && status.is_undamaged)
                 .then_some((status.persisted_vdl, status.read_floor));
             link.sent_vdl_and_read_floor = link.confirmed_vdl_and_read_floor;
+            link.is_damaged = !status.is_undamaged;
         }
     }
 

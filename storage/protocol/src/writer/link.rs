@@ -55,6 +55,8 @@ pub(super) struct SegmentLink {
     pub(super) confirmed_vdl_and_read_floor: Option<(Lsn, Lsn)>,
     /// Whether the segment must be queried for its VDL and read floor.
     pub(super) must_query_vdl_and_read_floor: bool,
+    /// Whether the segment last reported damage. It may then have lost records up to `scl`.
+    pub(super) is_damaged: bool,
     /// Whether the segment was in the write quorum that last advanced PGCL.
     pub(super) is_in_fastest_quorum: bool,
     /// The segment's SCL at the last tick, used to detect a lack of progress. `None` after a resend or a disconnect.
@@ -75,6 +77,7 @@ impl SegmentLink {
             sent_vdl_and_read_floor: None,
             confirmed_vdl_and_read_floor: None,
             must_query_vdl_and_read_floor: false,
+            is_damaged: false,
             is_in_fastest_quorum: true,
             scl_at_last_tick: None,
         }

@@ -130,6 +130,28 @@ impl World {
         self.expect_commit(EVENT_TIMEOUT_US);
     }
 
+    pub(super) fn corrupt_logs(&mut self) {
+        let (damaged, _) = self.pick_one_zone_and_extra_host();
+        // A writer would confirm the segments itself.
+        let apart = self.network.new_block_rule_id();
+        self.partition_hosts(
+            apart,
+            &Vec::from_iter(0..INITIAL_HOSTS),
+            [Endpoint::Compute(self.metadata.epoch)],
+        );
+        for host in damaged {
+            self.restart_with_garbled_files(host, |name, _| match name.starts_with("log/") {
+                true => 4 * redoubt_io::IO_ALIGNMENT,
+                false => 0,
+            });
+        }
+        self.run_for_duration(1_500_000);
+        let mut segments = damaged.into_iter().flat_map(|host| self.segments_on_host(host));
+        assert!(segments.all(|address| !self.statuses[&address.segment].is_undamaged), "a corrupt log votes");
+        self.start_compute();
+        self.expect_commit(EVENT_TIMEOUT_US);
+    }
+
     pub(super) fn lose_zone_plus_one_node(&mut self) {
         let (lost, mut left) = self.pick_one_zone_and_extra_host();
         left.rotate_left(self.fault_rng.next_below(3));

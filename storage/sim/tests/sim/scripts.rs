@@ -160,6 +160,11 @@ fn nodes_that_have_lost_their_slots_serve_again() {
 }
 
 #[test]
+fn a_volume_opens_once_peers_have_confirmed_three_corrupt_logs() {
+    assert_eq!(first_failure(Script::LogsCorrupt, 0..6), None);
+}
+
+#[test]
 fn one_tail_substitutes_for_a_full_segment_that_answers_but_lags() {
     assert_eq!(first_failure(Script::FullSegmentLags, 0..4), None);
 }

@@ -1,0 +1,129 @@
+//! Tests that nothing relies on records or promises that a damaged segment has lost (README, rules 31 and 32).
+
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use redoubt_page::MembershipEpoch;
+
+use super::segment_harness::*;
+use super::writer_tables::status;
+use super::{consecutive_batch, lsn, member, six_members};
+use crate::geometry::Membership;
+use crate::history::TruncationHistory;
+use crate::message::*;
+use crate::segment::{SegmentCore, SuspectedLoss};
+use crate::volume_recovery::{RecoveryCore, RecoveryState};
+
+/// A segment that has the records up to 5 under epoch 3, and may have acknowledged more.
+fn segment_with_corrupt_log() -> SegmentCore {
+    let mut core = segment();
+    append(&mut core, 0, 1, 5);
+    complete_flush(&mut core, 1);
+    core.suspect_loss(SuspectedLoss::Records);
+    core
+}
+
+#[test]
+fn only_peers_that_have_fenced_the_writer_refute_a_loss() {
+    // Each case has the peers' promise and SCL.
+    for (promise, scl, is_refuted) in [(3, 5, false), (4, 6, false), (4, 5, true)] {
+        let mut core = segment_with_corrupt_log();
+        seal(&mut core, 4);
+        complete_control_flush(&mut core, 1);
+        for peer in 2..=6 {
+            core.on_peer_status(&Status { volume_epoch: epoch(promise), ..status(peer, scl, 3, 1) });
+        }
+        assert_eq!(core.is_loss_refuted_by_peers(), is_refuted, "{promise}, {scl}");
+        assert_eq!(core.must_ask_about_loss(), promise == 3);
+    }
+}
+
+#[test]
+fn a_damaged_segment_needs_the_records_above_vdl_that_its_writer_does_not_resend() {
+    let mut core = segment_with_corrupt_log();
+    core.on_append(WRITER, append_message(3, 5, Some(consecutive_batch(7, 8, 9))));
+    complete_flush(&mut core, 2);
+    assert!(core.suspects_loss());
+    append(&mut core, 5, 6, 7);
+    complete_flush(&mut core, 3);
+    assert!(!core.suspects_loss());
+}
+
+#[test]
+fn a_damaged_segment_does_not_wait_for_truncated_records() {
+    let mut core = segment_with_corrupt_log();
+    core.on_append(WRITER, append_message(3, 5, Some(consecutive_batch(7, 8, 9))));
+    let history = TruncationHistory::new(epoch(3)).with_truncation(epoch(4), lsn(5), lsn(50));
+    write_history(&mut core, 4, &history.expect("a history"));
+    complete_control_flush(&mut core, 1);
+    core.on_append(WRITER, append_message(4, 5, None));
+    assert!(!core.suspects_loss());
+}
+
+/// The report of a segment that has promised epoch 4, and has the records up to 5.
+fn report(segment: u64, membership: &Arc<Membership>, is_undamaged: bool) -> Message {
+    let report = SealReport {
+        from: status(segment, 5, 3, 1).from,
+        request: REQUEST,
+        volume_epoch: epoch(4),
+        membership: Arc::clone(membership),
+        has_caught_up_once: true,
+        is_undamaged,
+        history: Arc::new(TruncationHistory::new(epoch(3))),
+        scl: lsn(5),
+        persisted_vdl: lsn(5),
+        read_floor: lsn(0),
+        chain_base_lsn: lsn(5),
+        contiguous_runs: Vec::new(),
+        cpls: Vec::new(),
+    };
+    Message::SealReport(report.into())
+}
+
+fn sent_messages(recovery: &mut RecoveryCore) -> Vec<Message> {
+    core::iter::from_fn(|| recovery.poll_output()).map(|(_, message)| message).collect()
+}
+
+#[test]
+fn a_recovery_asks_damaged_segments_again_while_it_lacks_a_quorum() {
+    let membership = six_members(1);
+    let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+    (1..=6).for_each(|segment| recovery.on_message(&report(segment, &membership, segment <= 3)));
+    sent_messages(&mut recovery);
+    recovery.on_tick();
+    let seals = sent_messages(&mut recovery).into_iter().filter(|sent| matches!(sent, Message::Seal(_)));
+    assert_eq!(Vec::from_iter(seals.map(|seal| seal.address().segment.get())), [4, 5, 6]);
+    assert!(!recovery.is_sealed());
+    recovery.on_message(&report(5, &membership, true));
+    assert_eq!(*recovery.state(), RecoveryState::Truncating);
+}
+
+#[test]
+fn a_recovery_with_two_of_three_reports_checks_that_they_still_hold() {
+    let members = (1..=3).map(|segment| member(segment, 0)).collect();
+    let membership = Membership::with_default_quorums(MembershipEpoch::new(1), members);
+    let membership = Arc::new(membership.expect("three equal members"));
+    // Each case has the first segment's promise, its SCL and whether it is undamaged, after the second has promised.
+    for (promise, scl, is_undamaged, expected) in [
+        (4, 5, true, RecoveryState::Truncating),
+        (3, 5, false, RecoveryState::Fenced(epoch(4))),
+        (4, 5, false, RecoveryState::Fenced(epoch(4))),
+        (4, 6, true, RecoveryState::Fenced(epoch(4))),
+        (7, 5, true, RecoveryState::Fenced(epoch(7))),
+    ] {
+        let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+        recovery.request_early_reads();
+        (1..=2).for_each(|segment| recovery.on_message(&report(segment, &membership, true)));
+        sent_messages(&mut recovery);
+        recovery.on_tick();
+        assert_eq!(recovery.decision(), None);
+        for sent in sent_messages(&mut recovery) {
+            let Message::StatusRequest(StatusRequest { to, request }) = sent else { continue };
+            let unchanged = Status { request, volume_epoch: epoch(4), ..status(to.segment.get(), 5, 3, 1) };
+            let first = Status { volume_epoch: epoch(promise), scl: lsn(scl), is_undamaged, ..unchanged };
+            recovery.on_message(&Message::Status(if to.segment.get() == 1 { first } else { unchanged }));
+        }
+        recovery.on_tick();
+        assert_eq!(*recovery.state(), expected, "{promise}, {scl}, {is_undamaged}");
+    }
+}
