@@ -41,6 +41,11 @@ impl Backoff {
         core::mem::replace(self, Self { interval_ticks, ..Self::default() }).ticks_since_first_send
     }
 
+    /// Makes the next retry wait for a whole interval from now on.
+    pub fn postpone(&mut self) {
+        self.ticks_since_last_send = 0;
+    }
+
     /// Caps the retry interval at `ticks`. This is for requests that may legitimately get no response. For those,
     /// silence does not mean that the link is slow.
     pub fn cap_interval(&mut self, ticks: u32) {

@@ -64,8 +64,33 @@ impl CopyPacer {
         (self.is_awaiting_response, self.ticks_left_awaiting_images) = (true, IMAGE_WAIT_TICKS);
     }
 
+    /// Notes that pages have arrived for the segment. The retry interval does not shrink, because every retry adds an offer
+    /// to the link that the transfer needs, and the pages may be such an offer themselves.
     pub(super) fn on_images(&mut self) {
-        self.backoff.on_response();
+        self.backoff.postpone();
         self.start_waiting_for_page_images();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retries_stop_while_pages_arrive_at_uneven_intervals() {
+        let mut pacer = CopyPacer::new();
+        let mut count_retries = |message_count| {
+            let before = pacer.retry_count;
+            for ticks in [0, 30].into_iter().cycle().take(message_count) {
+                pacer.on_images();
+                for _ in 0..ticks {
+                    pacer.on_tick();
+                    pacer.is_awaiting_response = true;
+                }
+            }
+            pacer.retry_count - before
+        };
+        assert!(count_retries(20) > 0);
+        assert_eq!(count_retries(100), 0);
     }
 }
