@@ -382,8 +382,9 @@ impl MembershipCore {
             return self.add_change(pg, ChangeKind::Replacement(core), swaps, ChangeStep::Installing);
         }
         let movable = newest.members().iter().filter_map(|member| {
-            let reason =
-                self.reason_to_replace_member(pg, member).filter(|reason| self.may_begin_change(*reason))?;
+            let reason = self.reason_to_replace_member(pg, member).filter(|reason| {
+                self.may_begin_change(*reason) && !self.must_postpone_move(writer, pg, newest, member)
+            })?;
             Some((reason, *member, self.choose_destination(pg, newest, member, &[], loads)?))
         });
         if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason) {

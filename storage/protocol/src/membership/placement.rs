@@ -79,6 +79,25 @@ impl MembershipCore {
             .or(self.is_node_inactive(member.node).then_some(ChangeReason::Drained))
     }
 
+    /// Whether moving an available segment has to wait for others to catch up. During the move, commits need a write
+    /// quorum without it, and would stop for as long as a copy takes.
+    pub(super) fn must_postpone_move(
+        &self,
+        writer: &WriterCore,
+        pg: PgId,
+        group: &Membership,
+        leaving: &GroupMember,
+    ) -> bool {
+        let stays = |segment| {
+            segment != leaving.segment && group.member(segment).is_some_and(|m| self.is_available(pg, m))
+        };
+        let has_caught_up =
+            |segment| writer.segments(pg).any(|view| view.segment == segment && view.has_caught_up);
+        self.is_available(pg, leaving)
+            && group.write_quorum().is_satisfied(stays)
+            && !group.write_quorum().is_satisfied(|segment| stays(segment) && has_caught_up(segment))
+    }
+
     /// Chooses the node for a member's replacement: the same node if it has lost the segment, or else the least loaded
     /// active node, or else a spare.
     pub(super) fn choose_destination(
@@ -136,7 +155,9 @@ impl MembershipCore {
                 if self.changes.contains_key(&pg) || !group.members().iter().all(serves) {
                     continue;
                 }
-                for from in group.members().iter().filter(|member| member.zone == *zone) {
+                let may_move =
+                    |m: &&GroupMember| m.zone == *zone && !self.must_postpone_move(writer, pg, group, m);
+                for from in group.members().iter().filter(may_move) {
                     let is_full = group.is_full_segment(from.segment);
                     let excess = loads.segment_count(from.node) - loads.segment_count(to);
                     let of_kind = loads.segment_count_of_kind(from.node, is_full)

@@ -52,6 +52,18 @@ impl Cluster {
         }));
     }
 
+    fn respond(&mut self, request: LayoutRequest) {
+        self.requests.push(request.clone());
+        self.core.on_response(match request {
+            LayoutRequest::AllocateSegmentIds { count, min_id } => {
+                LayoutResponse::SegmentIds(min_id..min_id + count)
+            }
+            LayoutRequest::ReadGroup(_) => LayoutResponse::Group(1, six_members(1)),
+            LayoutRequest::ReadEpoch => LayoutResponse::Epoch(self.writer.volume_epoch()),
+            _ => LayoutResponse::Written,
+        });
+    }
+
     /// Ticks until nothing more happens, and returns the group's nodes.
     fn tick_and_list_nodes(&mut self, now_ms: u64, away: &[u16]) -> Vec<u16> {
         let newest = |writer: &WriterCore| Arc::clone(writer.newest_membership(PG).expect("a group"));
@@ -59,15 +71,7 @@ impl Cluster {
             self.core.update_reachability(now_ms, away.iter().copied().map(NodeId::new));
             self.core.advance_membership_changes(&mut self.writer);
             while let Some(request) = self.core.poll_request() {
-                self.requests.push(request.clone());
-                self.core.on_response(match request {
-                    LayoutRequest::AllocateSegmentIds { count, min_id } => {
-                        LayoutResponse::SegmentIds(min_id..min_id + count)
-                    }
-                    LayoutRequest::ReadGroup(_) => LayoutResponse::Group(1, six_members(1)),
-                    LayoutRequest::ReadEpoch => LayoutResponse::Epoch(self.writer.volume_epoch()),
-                    _ => LayoutResponse::Written,
-                });
+                self.respond(request);
             }
             while let Some(output) = self.core.poll_output() {
                 if let MembershipOutput::CreateSegment(_, create) = output {
@@ -162,4 +166,26 @@ fn draining_the_destination_node_reverts_a_segment_move() {
     assert_eq!(cluster.tick_and_list_nodes(0, &[]), [1, 2, 3, 4, 5, 6, 7]);
     cluster.set_pool(&[1, 2, 3, 4, 5, 6], &[]);
     assert_eq!(cluster.tick_and_list_nodes(100, &[]), [1, 2, 3, 4, 5, 6]);
+}
+
+#[test]
+fn a_move_waits_while_commits_depend_on_the_leaving_segment() {
+    // Node 1 is drained, or has two segments more than node 7.
+    for (active, group_count) in [(&[2, 3, 4, 5, 6, 7][..], 1), (&[1, 2, 3, 4, 5, 6, 7], 2)] {
+        let mut cluster = Cluster::new(active, &[]);
+        let mut start = writer_start();
+        start.groups = alloc::vec![start.groups[0].clone(); group_count];
+        cluster.writer = WriterCore::open(start);
+        (1..=6).for_each(|segment| connect(&mut cluster.writer, segment, if segment < 5 { 9 } else { 5 }));
+        for is_lagging in [true, false] {
+            for _ in 0..20 {
+                cluster.core.advance_membership_changes(&mut cluster.writer);
+                while let Some(request) = cluster.core.poll_request() {
+                    cluster.respond(request);
+                }
+            }
+            assert_eq!(cluster.core.change_status(PG).is_none(), is_lagging, "{active:?}");
+            connect(&mut cluster.writer, 5, 9);
+        }
+    }
 }
