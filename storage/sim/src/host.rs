@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use redoubt_crash_sim::CrashSimStorage;
 use redoubt_io::Storage;
+use redoubt_node::log::error::LogError;
 use redoubt_node::{
     OutboundTransport, PageJobPool, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions,
 };
@@ -29,7 +30,7 @@ const MAX_POLLS_WITHOUT_BLOCKING: u32 = 100_000;
 /// The messages that a host's nodes have queued for sending, in order.
 type Outbox = Rc<RefCell<Vec<(SenderId, Message)>>>;
 
-type StartupFuture = Pin<Box<dyn Future<Output = Result<Shard<SimDisk>, ShardError>>>>;
+type StartupFuture = Pin<Box<dyn Future<Output = Result<Shard<SimDisk>, ExitReason>>>>;
 type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
 /// An `OutboundTransport` that queues the nodes' messages in the outbox and maps peer nodes to their hosts.
@@ -81,8 +82,16 @@ enum ProcessState {
 pub enum ExitReason {
     /// The process hit a fatal error or could not start.
     Failed(ShardError),
+    /// The disk is empty, and has no space for the files of a new shard.
+    NoSpaceForNewShard,
     /// The process stopped without being asked to.
     Stopped,
+}
+
+impl From<ShardError> for ExitReason {
+    fn from(error: ShardError) -> Self {
+        Self::Failed(error)
+    }
 }
 
 /// A simulated host with one disk and at most one process, which runs a shard of storage nodes.
@@ -182,13 +191,18 @@ impl Host {
         let identity = ShardIdentity { log_id, log_chunk_bytes: options.chunk_bytes, nodes, store_count };
         self.process = ProcessState::Starting(Box::pin(async move {
             match ShardIdentity::read(&*disk).await? {
-                Some(_) => Shard::open(disk, options, handle, outbound).await,
+                Some(_) => Ok(Shard::open(disk, options, handle, outbound).await?),
                 None => {
                     // Remove the files of an earlier attempt that crashed before writing the shard's identity.
-                    for name in disk.list_names().await? {
-                        disk.remove(&name).await?;
+                    for name in disk.list_names().await.map_err(ShardError::from)? {
+                        disk.remove(&name).await.map_err(ShardError::from)?;
                     }
-                    Shard::create(disk, identity, options, handle, outbound).await
+                    Shard::create(disk, identity, options, handle, outbound).await.map_err(
+                        |error| match error {
+                            ShardError::Log(LogError::Full) => ExitReason::NoSpaceForNewShard,
+                            error => error.into(),
+                        },
+                    )
                 }
             }
         }));
@@ -290,9 +304,9 @@ impl Host {
                         self.process = ProcessState::Running(Box::pin(shard.run()));
                         self.wake_flag.0.store(true, Ordering::Relaxed);
                     }
-                    Poll::Ready(Err(error)) => {
+                    Poll::Ready(Err(reason)) => {
                         self.process = ProcessState::Down;
-                        result = Err(ExitReason::Failed(error));
+                        result = Err(reason);
                     }
                 },
                 ProcessState::Running(running) => {

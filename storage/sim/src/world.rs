@@ -356,7 +356,8 @@ impl World {
         let is_unusable = matches!(ended, ExitReason::Failed(ShardError::Unusable(_)));
         let is_allowed = match ended {
             ExitReason::Failed(ShardError::Unusable(_)) => place.is_damaged,
-            // A start needs no space.
+            ExitReason::NoSpaceForNewShard => place.is_disk_full,
+            // Any other start needs no space.
             ExitReason::Failed(ShardError::DiskFull | ShardError::Log(LogError::Full)) => false,
             _ => true,
         };

@@ -184,6 +184,17 @@ fn segments_catch_up_after_outages_that_outlast_the_logs() {
     }
 }
 
+#[test]
+fn three_copies_recover_from_long_outages() {
+    let options = Options { has_long_outages: true, copies: CopyCount::Three, ..Options::default() };
+    for (seed, case) in [
+        (20_400_010, "an emptied disk is full when its node is to be created"),
+        (20_400_032, "a recovery forwards four page transfers over the same slow links"),
+    ] {
+        assert_eq!(run(seed, &options, Trace::Off).failure, None, "{case}");
+    }
+}
+
 /// In this seed three starts in quick succession use up the log's reserve while the disk is full.
 #[test]
 fn a_host_that_cannot_start_on_a_full_disk_starts_once_space_is_freed() {
