@@ -3,13 +3,14 @@
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
-use redoubt_page::MembershipEpoch;
+use redoubt_page::{MembershipEpoch, PgId};
 
 use super::segment_harness::*;
 use super::writer_tables::status;
 use super::{consecutive_batch, lsn, member, six_members};
-use crate::geometry::Membership;
+use crate::geometry::{GroupMember, Membership};
 use crate::history::TruncationHistory;
+use crate::ids::SegmentId;
 use crate::message::*;
 use crate::segment::{SegmentCore, SuspectedLoss};
 use crate::volume_recovery::{RecoveryCore, RecoveryState};
@@ -125,5 +126,36 @@ fn a_recovery_with_two_of_three_reports_checks_that_they_still_hold() {
         }
         recovery.on_tick();
         assert_eq!(*recovery.state(), expected, "{promise}, {scl}, {is_undamaged}");
+    }
+}
+
+#[test]
+fn a_recovery_confirms_its_reports_again_under_a_newer_membership() {
+    let [old, new] = [(1, 2), (2, 4)].map(|(number, second)| {
+        let second = GroupMember { segment: SegmentId::new(second), ..member(2, 0) };
+        let members = vec![member(1, 0), second, member(3, 0)];
+        Arc::new(Membership::with_default_quorums(MembershipEpoch::new(number), members).expect("valid"))
+    });
+    let confirm = |recovery: &mut RecoveryCore, segments: &[u64]| {
+        for sent in sent_messages(recovery) {
+            if let Message::StatusRequest(StatusRequest { to, request }) = sent
+                && segments.contains(&to.segment.get())
+            {
+                let status = Status { request, volume_epoch: epoch(4), ..status(to.segment.get(), 5, 3, 1) };
+                recovery.on_message(&Message::Status(status));
+            }
+        }
+    };
+    let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&old)]);
+    (1..=2).for_each(|segment| recovery.on_message(&report(segment, &old, true)));
+    confirm(&mut recovery, &[1, 2]);
+    assert!(recovery.adopt_membership(PgId::new(0), Arc::clone(&new)));
+    recovery.on_message(&report(4, &new, true));
+    recovery.on_tick();
+    // Segment 1 may have lost its promise before segment 4 made its own.
+    for (segment, is_decided) in [(4, false), (1, true)] {
+        confirm(&mut recovery, &[segment]);
+        recovery.on_tick();
+        assert_eq!(recovery.decision().is_some(), is_decided, "{segment}");
     }
 }

@@ -57,6 +57,12 @@ impl RecoveryCore {
 }
 
 impl GroupRecoveryProgress {
+    /// Starts the confirmation again under another membership, whose write quorum may not have promised yet.
+    pub(super) fn forget_confirmations(&mut self) {
+        self.confirmation_request = None;
+        self.segments.iter_mut().for_each(|c| c.is_report_confirmed = false);
+    }
+
     fn needs_confirmation(&self) -> bool {
         self.reports.reports.len() < self.segments.len()
             && self.reports.membership.copies() == CopyCount::Three

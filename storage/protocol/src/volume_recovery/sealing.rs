@@ -66,6 +66,7 @@ impl RecoveryCore {
             }
         }
         group.reports.membership = membership;
+        group.forget_confirmations();
         if !self.has_failed() && !self.is_serving_early_reads {
             (self.state, self.decision) = (RecoveryState::Sealing, None);
         }
