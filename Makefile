@@ -112,7 +112,7 @@ package: $(if $(REDOUBT_BIN),,$(if $(WITH_PGO),optimize,build))
 test-install:
 	@tools/install-client
 	@# cargo install would reuse our crates as they were built for another commit.
-	rm -rf $(CARGO_TARGET_DIR)/release/.fingerprint/redoubt-*
+	rm -rf $(CARGO_TARGET_DIR)/release/build/redoubt{,-*}
 	root=$$(mktemp -d); trap 'rm -rf "$$root"' EXIT; \
 	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $(CARGO_TARGET_DIR) redoubt; \
 	REDOUBT_BIN=$$root/bin/redoubt tools/quick-cargo test --workspace --test server package::

@@ -24,7 +24,7 @@ jobs:
       NIGHTLY: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
     # The tests fetch Debian 12's PostgreSQL 15. Some need io_uring, mounts and network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -42,7 +42,7 @@ jobs:
           path: |
             ~/.cache/redoubt
             /usr/local/cargo/registry
-          key: rust-1.95-${{ github.event_name }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tools/*') }}
+          key: rust-1.100-${{ github.event_name }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tools/*') }}
       - run: .ci/run
         if: env.NIGHTLY != 'true'
       - name: All tests, with the build that users get

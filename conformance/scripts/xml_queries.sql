@@ -1,6 +1,7 @@
 -- Making XML, XPath, XMLTABLE, and tables as XML.
 \pset format unaligned
 \set VERBOSITY sqlstate
+SELECT xmlelement(NAME a, xmlattributes(t AS b), t) FROM (VALUES (E'\r&#13;')) v (t);
 CREATE TABLE shop AS SELECT xml '<shop xmlns:t="urn:tax" xml:lang="en-GB"><!--open--><item id="1" t:rate="7"><name>Tea &amp; milk</name><price>2.5</price></item><item id="2"><name> Rye  bread </name><price>4</price><?sale now?></item><item id="3"><name><![CDATA[<Jam>]]></name></item></shop>' AS doc;
 SELECT path, xpath(path, doc, '{{x,urn:tax}}') FROM shop, unnest(ARRAY[
     '//item[price > 3]/@id', '//item[last()]/name', '//name/text()', '//@x:rate', '//item[1]', 'sum(//price) div 2',

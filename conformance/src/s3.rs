@@ -18,6 +18,8 @@ pub const SECRET_ACCESS_KEY: &str = "not-a-secret";
 /// Sets the test's S3 credentials on a command, overriding any that the user has.
 pub fn set_credentials(command: &mut Command) -> &mut Command {
     command.env("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY);
+    // The test server speaks plain HTTP, which must work on a machine without certificates.
+    command.env("SSL_CERT_FILE", "/dev/null").env_remove("SSL_CERT_DIR");
     command.env_remove("AWS_SESSION_TOKEN").env("NO_PROXY", "127.0.0.1")
 }
 

@@ -18,8 +18,8 @@ pub fn redoubt_binary() -> PathBuf {
         return path.into();
     }
     let test = std::env::current_exe().expect("the test has a path");
-    let profile = test.ancestors().find(|path| path.ends_with("deps")).and_then(Path::parent);
-    let binary = profile.expect("test binaries live in <profile>/deps").join("redoubt");
+    let profile = test.ancestors().find(|path| path.ends_with("build")).and_then(Path::parent);
+    let binary = profile.expect("test binaries live in <profile>/build").join("redoubt");
     assert!(binary.exists(), "{} is not built; run `make test`, or cargo build first", binary.display());
     binary
 }

@@ -307,7 +307,7 @@ impl SharedConfig {
                 Some(value),
                 keys.iter()
                     .find_map(|key| record.value(key))
-                    .or(Some(ENCRYPTION_OFF).filter(|_| value == ENCRYPTION_OFF)),
+                    .or((value == ENCRYPTION_OFF).then_some(ENCRYPTION_OFF)),
                 str::to_owned,
             );
         }

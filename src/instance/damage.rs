@@ -160,7 +160,7 @@ pub(super) fn update_record(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
 
 fn run_damage_watcher() {
     let (mut readable, mut was_failing) = (Vec::new(), false);
-    for round in 0.. {
+    for round in 0..usize::MAX {
         let updated = update_record(|list| {
             list.retain(|damage| damage.page.is_none_or(|page| !readable.contains(&page)))
         });

@@ -69,7 +69,7 @@ impl Tls {
         check_key_file(key)?;
         let private = PrivateKeyDer::from_pem_file(key)
             .map_err(|error| format!("could not load private key file \"{}\": {error}", key.display()))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(redoubt_crypto::tls_provider());
         let clients = authorities
             .map_or(Ok(WebPkiClientVerifier::no_client_auth()), |path| client_verifier(path, revoked))?;
         let certified = certified_key(chain, private, &provider)
@@ -172,7 +172,7 @@ fn client_verifier(
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(read_pem::<CertificateDer<'_>>(authorities, "root certificate")?);
     let lists = revoked.map(|path| read_pem(path, "SSL certificate revocation list")).transpose()?;
-    WebPkiClientVerifier::builder_with_provider(roots.into(), rustls::crypto::ring::default_provider().into())
+    WebPkiClientVerifier::builder_with_provider(roots.into(), redoubt_crypto::tls_provider().into())
         .with_crls(lists.unwrap_or_default())
         .enforce_revocation_expiration()
         .allow_unauthenticated()

@@ -319,5 +319,5 @@ fn names_and_notifications_that_the_client_encoding_lacks_are_errors() {
     assert_eq!(run(&mut client, br#"SELECT 1 AS U&"\0436""#, 0, &[]), "22P05");
     assert!(client.send(b'Q', b"SELECT pg_notify('c', chr(1078))\0"));
     let last = client.read_until_closed().pop().expect("an error ends the session");
-    assert_eq!([b'S', b'C'].map(|name| last.error_field(name)), [Some("FATAL".into()), Some("22P05".into())]);
+    assert_eq!(b"SC".map(|name| last.error_field(name)), [Some("FATAL".into()), Some("22P05".into())]);
 }

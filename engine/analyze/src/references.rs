@@ -202,6 +202,5 @@ fn called_object(form: &CallForm, function: Oid) -> ObjectAddress {
 
 /// The address of a field of a user-defined type. The catalog records it as a column of the type's relation.
 fn field_address(type_oid: Oid, field: i16) -> Option<ObjectAddress> {
-    Some(ObjectAddress { sub_id: field.into(), ..ObjectAddress::type_(type_oid) })
-        .filter(|_| !is_built_in(type_oid))
+    (!is_built_in(type_oid)).then(|| ObjectAddress { sub_id: field.into(), ..ObjectAddress::type_(type_oid) })
 }

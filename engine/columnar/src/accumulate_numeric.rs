@@ -55,8 +55,7 @@ impl NumericSum {
     }
 
     pub(crate) fn push_result(&self, average: bool, collector: &mut ColumnBuilder) -> PgResult<()> {
-        let units =
-            Some((self.scaled_sum, self.scale)).filter(|_| self.count > 0 && self.overflow_sum.is_none());
+        let units = (self.count > 0 && self.overflow_sum.is_none()).then_some((self.scaled_sum, self.scale));
         match (
             collector,
             if average { units.and_then(|sum| decimal::divide(sum, (self.count.into(), 0))) } else { units },

@@ -24,7 +24,7 @@ pub struct ArrayValue {
     /// The elements' type.
     pub elem_type: Oid,
     /// The array's dimensions. An empty array has none.
-    pub dims: smallvec::SmallVec<[Dimension; 2]>,
+    pub dims: smallvec::SmallVec<Dimension, 2>,
     /// The elements. Their number is the product of the dimensions' lengths.
     pub elems: Vec<Datum>,
 }
@@ -57,7 +57,7 @@ impl ArrayValue {
     fn one_dimensional(elem_type: Oid, elems: Vec<Datum>, lower_bound: i32) -> Self {
         assert!(elems.len() <= MAX_ARRAY_SIZE);
         let len = elems.len() as i32;
-        ArrayValue { elem_type, dims: smallvec::smallvec![Dimension { len, lower_bound }], elems }
+        ArrayValue { elem_type, dims: [Dimension { len, lower_bound }].into(), elems }
     }
 
     /// A multi-dimensional array.

@@ -76,7 +76,7 @@ impl Geometry {
     /// The inverse of [`Geometry::to_kind_and_coordinates`]. Returns `None` if the numbers do not fit the kind.
     pub fn from_kind_and_coordinates(kind: u8, numbers: &[f64]) -> Option<Self> {
         let (pairs, rest) = numbers.as_chunks::<2>();
-        let points: smallvec::SmallVec<[_; 2]> = pairs.iter().map(|[x, y]| Point { x: *x, y: *y }).collect();
+        let points: smallvec::SmallVec<_, 2> = pairs.iter().map(|[x, y]| Point { x: *x, y: *y }).collect();
         if kind == 2 {
             return Some(Geometry::Line(numbers.try_into().ok()?));
         }

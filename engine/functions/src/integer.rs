@@ -45,9 +45,27 @@ macro_rules! integer_io {
     };
 }
 
-integer_io!(/** `int2`. */ INT2_IO, Int2, i16, "smallint");
-integer_io!(/** `int4`. */ INT4_IO, Int4, i32, "integer");
-integer_io!(/** `int8`. */ INT8_IO, Int8, i64, "bigint");
+integer_io!(
+    /** `int2`. */
+    INT2_IO,
+    Int2,
+    i16,
+    "smallint"
+);
+integer_io!(
+    /** `int4`. */
+    INT4_IO,
+    Int4,
+    i32,
+    "integer"
+);
+integer_io!(
+    /** `int8`. */
+    INT8_IO,
+    Int8,
+    i64,
+    "bigint"
+);
 
 /// I/O functions of `oid`.
 pub(crate) static OID_IO: TypeIo = type_io_with_oid_format(|text, _, _| parse_oid(text).map(Datum::Oid));

@@ -38,7 +38,7 @@ pub(crate) const MAX_PRECISION: i32 = 1000;
 pub(crate) const MIN_SIGNIFICANT_DIGITS: i32 = 16;
 
 /// Base-10000 digits, most significant first, each 0 to 9999.
-pub(crate) type Digits = SmallVec<[i16; 8]>;
+pub(crate) type Digits = SmallVec<i16, 8>;
 
 /// The sign or special class of a number, declared in PostgreSQL's sort order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

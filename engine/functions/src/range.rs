@@ -97,12 +97,12 @@ pub struct RangeValue {
     pub collator: Option<&'static Collator>,
     /// The intervals that make up the value, in ascending order, with no two overlapping or adjacent. A range has at
     /// most one, and a multirange any number.
-    pub spans: SmallVec<[Span; 1]>,
+    pub spans: SmallVec<Span, 1>,
 }
 
 impl RangeValue {
     /// Creates a range or multirange value whose bounds are compared by `order`.
-    pub fn new(type_oid: Oid, order: ValueOrder, spans: SmallVec<[Span; 1]>) -> RangeValue {
+    pub fn new(type_oid: Oid, order: ValueOrder, spans: SmallVec<Span, 1>) -> RangeValue {
         RangeValue { type_oid, subtype: order.type_oid, collator: order.collator, spans }
     }
 
@@ -209,9 +209,9 @@ pub(crate) fn covering_span(a: &Span, b: &Span, order: ValueOrder) -> Span {
 }
 
 /// Sorts spans and merges those that overlap or are adjacent.
-pub(crate) fn normalize_spans(mut spans: Vec<Span>, order: ValueOrder) -> SmallVec<[Span; 1]> {
+pub(crate) fn normalize_spans(mut spans: Vec<Span>, order: ValueOrder) -> SmallVec<Span, 1> {
     spans.sort_by(|a, b| a.cmp(b, order));
-    let mut joined: SmallVec<[Span; 1]> = SmallVec::new();
+    let mut joined: SmallVec<Span, 1> = SmallVec::new();
     for span in spans {
         match joined.last_mut() {
             Some(last)
@@ -226,7 +226,7 @@ pub(crate) fn normalize_spans(mut spans: Vec<Span>, order: ValueOrder) -> SmallV
 }
 
 /// Returns the intersection of two lists of spans.
-pub(crate) fn intersection(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<[Span; 1]> {
+pub(crate) fn intersection(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<Span, 1> {
     let mut common = SmallVec::new();
     let (mut i, mut j) = (0, 0);
     while let (Some(x), Some(y)) = (a.get(i), b.get(j)) {
@@ -242,7 +242,7 @@ pub(crate) fn intersection(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVe
 }
 
 /// Returns the parts of the first list of spans that are not in the second.
-pub(crate) fn difference(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<[Span; 1]> {
+pub(crate) fn difference(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<Span, 1> {
     let mut left = SmallVec::new();
     for span in a {
         let mut rest = Some(span.clone());
@@ -358,7 +358,7 @@ impl RangeValue {
     }
 
     /// A value of the same type with other spans.
-    pub(crate) fn with_spans(&self, spans: SmallVec<[Span; 1]>) -> RangeValue {
+    pub(crate) fn with_spans(&self, spans: SmallVec<Span, 1>) -> RangeValue {
         RangeValue::new(self.type_oid, self.bound_order(), spans)
     }
 

@@ -204,7 +204,9 @@ impl Zone {
         take(header.leap_second_count * 12 + header.std_indicator_count + header.ut_indicator_count)?;
         let footer = std::str::from_utf8(rest.strip_prefix(b"\n")?).ok()?.trim_end_matches('\n');
         let local_time_types = kinds
-            .chunks_exact(6)
+            .as_chunks::<6>()
+            .0
+            .iter()
             .map(|kind| {
                 let offset_s = i32::from_be_bytes(kind[..4].try_into().ok()?);
                 let name = chars.get(usize::from(kind[5])..)?;
@@ -214,10 +216,12 @@ impl Zone {
             })
             .collect::<Option<Vec<_>>>()?;
         let transitions: Vec<(i64, usize)> = times
-            .chunks_exact(8)
+            .as_chunks()
+            .0
+            .iter()
             .zip(indices)
-            .map(|(time, &kind)| Some((i64::from_be_bytes(time.try_into().ok()?), usize::from(kind))))
-            .collect::<Option<_>>()?;
+            .map(|(&time, &kind)| (i64::from_be_bytes(time), usize::from(kind)))
+            .collect();
         if local_time_types.is_empty() || transitions.iter().any(|(_, kind)| *kind >= local_time_types.len())
         {
             return None;

@@ -73,8 +73,8 @@ impl Declaration {
         else {
             return (Declaration::default(), text);
         };
-        let version = found.version().ok().map(|version| String::from_utf8_lossy(&version).into_owned());
-        let standalone = found.standalone().and_then(Result::ok).map(|value| *value == *b"yes");
+        let version = found.version().ok().map(String::from);
+        let standalone = found.standalone().and_then(Result::ok).map(|value| value == "yes");
         (Declaration { version, standalone }, body)
     }
 
@@ -126,7 +126,7 @@ fn concat(_: &CallContext<'_>, parts: &[Datum]) -> PgResult<Datum> {
 }
 
 fn xml_text(text: &str) -> String {
-    quick_xml::escape::partial_escape(text).replace('"', "&quot;").replace('\r', "&#13;")
+    quick_xml::escape::partial_escape(text).replace('"', "&quot;")
 }
 
 builtins! {

@@ -27,7 +27,7 @@ impl AppendBudgetPool {
     pub(crate) fn try_reserve_pooled(&self, records: u32, bytes: u32) -> bool {
         records <= POOLED_BUDGET_RECORDS
             && bytes <= POOLED_BUDGET_BYTES
-            && self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1)).is_ok()
+            && self.0.try_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1)).is_ok()
     }
 
     /// Reserves log capacity for a mini-transaction directly from the writer, bypassing the pool of budgets reserved in

@@ -56,7 +56,7 @@ impl EtcdCredentials {
     }
 
     pub(crate) fn tls_config(&self, is_secure: bool) -> Result<TlsConfig, SetupError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(redoubt_crypto::tls_provider());
         let config = TlsConfig::builder().unversioned_rustls_crypto_provider(Arc::clone(&provider));
         let authorities = match (is_secure, &self.cacert) {
             (true, Some(path)) => read_certificates(path)?,

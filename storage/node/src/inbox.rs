@@ -5,7 +5,6 @@
 //! it is about to write, so a batch keeps growing until it is actually sent.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -287,7 +286,7 @@ impl ShardHandle {
 
     /// Runs CPU work on pages, such as decompression, for all shards of the node. Each thread must run one such future
     /// while its shards are opening or running.
-    pub async fn run_page_job_worker(&self) -> Infallible {
+    pub async fn run_page_job_worker(&self) -> ! {
         self.page_job_pool
             .run_jobs_forever(|jobs| self.update_counters(|counters| counters.page_jobs_stolen += jobs))
             .await

@@ -4,7 +4,6 @@
 //! 62). Each thread has a queue that it serves first, and wakes other threads when jobs pile up.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -97,8 +96,8 @@ impl PageJobPool {
 
     /// Runs queued page jobs whenever this thread is notified. Calls `on_stolen` with the number of jobs that it took
     /// from other threads' queues.
-    pub(crate) async fn run_jobs_forever(&self, on_stolen: impl Fn(u64)) -> Infallible {
-        let Some(queues) = &self.queues else { return std::future::pending().await };
+    pub(crate) async fn run_jobs_forever(&self, on_stolen: impl Fn(u64)) -> ! {
+        let Some(queues) = &self.queues else { std::future::pending().await };
         loop {
             queues[self.thread_index].wait_for_notification().await;
             loop {

@@ -38,35 +38,49 @@ macro_rules! number {
 
 number!(
     /// A storage node: a process, or an in-process shard, that stores segments.
-    NodeId, u16, "node "
+    NodeId,
+    u16,
+    "node "
 );
 number!(
     /// Identifies a segment: one copy of one protection group. An ID is never reused. A node that lost its disk gets
     /// new segments, because a segment that forgot which epochs it had promised to reject could cause data loss.
-    SegmentId, u64, "segment "
+    SegmentId,
+    u64,
+    "segment "
 );
 number!(
     /// An availability zone: a set of nodes that may fail together.
-    Zone, u8, "zone "
+    Zone,
+    u8,
+    "zone "
 );
 number!(
     /// A request ID. It is chosen by the requester, unique among its outstanding requests, and echoed in the response.
-    RequestId, u64, "request "
+    RequestId,
+    u64,
+    "request "
 );
 number!(
     /// Identifies the sender of a message, for example by a connection number. The code that runs a state machine
     /// chooses it. The state machine only stores it and returns it with the response.
-    SenderId, u64, "sender "
+    SenderId,
+    u64,
+    "sender "
 );
 number!(
     /// Identifies one request to persist records. A segment numbers its requests consecutively, and completing one also
     /// completes all those with lower numbers.
-    PersistToken, u64, "persist "
+    PersistToken,
+    u64,
+    "persist "
 );
 number!(
     /// Identifies one request to persist a segment's control state. Tokens are consecutive, and complete in the same
     /// way as `PersistToken`.
-    ControlToken, u64, "control "
+    ControlToken,
+    u64,
+    "control "
 );
 
 /// The ID of a volume, chosen at random when it is created.

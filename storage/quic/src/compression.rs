@@ -21,7 +21,7 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
         return false;
     }
     let plain = message.to_bytes();
-    let packed = (plain.len() <= MAX_COMPRESSIBLE_BYTES).then(|| lz4_flex::compress(&plain));
+    let packed = (plain.len() <= MAX_COMPRESSIBLE_BYTES).then(|| lz4_flex::block::compress(&plain));
     let Some(packed) = packed.filter(|packed| COMPRESSED_HEADER_BYTES + packed.len() < plain.len() / 8 * 7)
     else {
         return false;
@@ -43,7 +43,7 @@ pub(crate) fn decompress(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
     };
     let plain_bytes = u32::from_le_bytes([a, b, c, d]) as usize;
     let mut plain = vec![0; plain_bytes.min(MAX_COMPRESSIBLE_BYTES)];
-    match lz4_flex::decompress_into(packed, &mut plain) {
+    match lz4_flex::block::decompress_into(packed, &mut plain) {
         Ok(bytes) if bytes == plain_bytes => Ok(plain),
         _ => Err(LinkError::ProtocolViolation("a compressed frame is damaged")),
     }

@@ -317,7 +317,7 @@ pub fn is_issued_to(chain: &[CertificateDer<'_>], name: MemberName) -> bool {
 }
 
 fn crypto_provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(redoubt_crypto::tls_provider())
 }
 
 fn certificate_error(error: impl fmt::Display) -> QuicError {

@@ -51,6 +51,8 @@ pub struct Client {
 pub(crate) struct ClientShared {
     builder: AmazonS3Builder,
     is_plain_http: bool,
+    /// Whether credentials may be fetched, over HTTPS.
+    has_role: bool,
     stores: Mutex<BTreeMap<RequestOptions, Arc<AmazonS3>>>,
     pub(crate) request_timeout: Duration,
     pub(crate) upload_tuning: Mutex<AdaptiveUploadOptions>,
@@ -73,6 +75,9 @@ impl Client {
     /// # Errors
     /// When there are no valid credentials.
     pub fn new(config: Config<'_>) -> io::Result<Self> {
+        // `reqwest` takes the process's provider.
+        let _may_be_installed = redoubt_crypto::tls_provider().install_default();
+        let has_role = matches!(config.credentials, Credentials::Role);
         let builder = config.credentials.builder()?.with_bucket_name(config.bucket).with_retry(RetryConfig {
             max_retries: MAX_QUICK_RETRIES,
             retry_timeout: QUICK_RETRY_TIMEOUT,
@@ -88,6 +93,7 @@ impl Client {
         let shared = ClientShared {
             builder,
             is_plain_http: config.endpoint.is_some_and(|url| url.starts_with("http://")),
+            has_role,
             stores: Mutex::default(),
             request_timeout: config.request_timeout,
             upload_tuning: Mutex::default(),
@@ -115,7 +121,11 @@ impl Client {
 impl ClientShared {
     fn build_s3_client(&self, options: RequestOptions) -> Result<AmazonS3> {
         let limit = self.request_timeout * (1 << options.timeout_doublings);
-        let http = ClientOptions::new().with_allow_http(self.is_plain_http).with_timeout(limit);
+        // A machine without certificates can still use plain HTTP.
+        let http = ClientOptions::new()
+            .with_allow_http(self.is_plain_http)
+            .with_no_system_certificates(self.is_plain_http && !self.has_role)
+            .with_timeout(limit);
         let builder =
             self.builder.clone().with_client_options(http).with_http_connector(ErrorCheckingConnector);
         if options.has_checksum { builder.with_checksum_algorithm(Checksum::SHA256) } else { builder }.build()

@@ -62,9 +62,9 @@ impl World {
             }
             self.metadata.add_group(pg, membership);
         }
-        for host in 0..self.host_states.len() {
+        for state in &self.host_states {
             // From now on, flushes take simulated time.
-            self.host_states[host].host.storage.pause_flushes();
+            state.host.storage.pause_flushes();
         }
     }
 

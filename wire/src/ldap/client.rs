@@ -159,8 +159,7 @@ fn tls_connector() -> Result<tokio_rustls::TlsConnector> {
     };
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(authorities);
-    let builder =
-        rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = rustls::ClientConfig::builder_with_provider(redoubt_crypto::tls_provider().into());
     let builder = builder.with_safe_default_protocol_versions().map_err(Error::other)?;
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
 }

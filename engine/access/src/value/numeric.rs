@@ -105,8 +105,8 @@ pub(super) fn decode_scaled(bytes: &[u8]) -> Option<(i128, u32)> {
         return None;
     }
     let mut value = 0i128;
-    for digit in rest.chunks_exact(2) {
-        let digit = i128::from(u16::from_be_bytes([digit[0], digit[1]]));
+    for &digit in rest.as_chunks().0 {
+        let digit = i128::from(u16::from_be_bytes(digit));
         value = value.checked_mul(10_000)?.checked_add(digit)?;
     }
     // The last digit has the weight 10000^last.

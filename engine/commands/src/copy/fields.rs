@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn splits_csv_lines() {
         let check = |line: &str, expect: &[&str]| {
-            for escape in [b'"', b'\\'] {
+            for escape in *b"\"\\" {
                 let line = if escape == b'"' { line.replace('\\', "\"") } else { line.to_string() };
                 let mut fields = LineFields::default();
                 let got = match fields.split_csv(&line, b',', "", b'"', escape) {

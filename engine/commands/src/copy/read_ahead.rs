@@ -207,7 +207,7 @@ impl Worker {
             return None;
         }
         AVAILABLE_WORKERS
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1))
             .ok()?;
         let ((chunk_sender, given), (done, result_receiver)) = (channel::<Chunk>(), channel());
         let worker = Worker { chunk_sender, result_receiver };

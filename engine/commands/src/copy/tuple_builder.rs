@@ -63,7 +63,7 @@ impl CopyTupleBuilder {
         tuple: &mut Vec<u8>,
     ) -> Option<()> {
         if self.options.format == CopyFormat::Binary {
-            let fields: SmallVec<[_; 32]> = fields_of_row(line).collect();
+            let fields: SmallVec<_, 32> = fields_of_row(line).collect();
             return self.form(
                 |at| fields[at],
                 tuple,

@@ -90,7 +90,7 @@ impl HostLookupPermit {
     fn try_acquire() -> Option<HostLookupPermit> {
         let one_more = |taken| (taken < MAX_CONCURRENT_LOOKUPS).then_some(taken + 1);
         ACTIVE_LOOKUPS
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, one_more)
             .ok()
             .map(|_| HostLookupPermit)
     }

@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ClientConnection, StreamOwned, crypto};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use socket2::{SockAddr, Socket, TcpKeepalive, Type};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -188,7 +188,7 @@ fn set_socket_options(socket: &Socket, info: &ConnectionInfo) -> PgResult<()> {
 
 fn tls_config(info: &ConnectionInfo) -> PgResult<ClientConfig> {
     let mode = ssl_mode(info);
-    let provider = Arc::new(crypto::ring::default_provider());
+    let provider = Arc::new(redoubt_crypto::tls_provider());
     let trusted_certificates = match (info.get("sslrootcert"), mode.starts_with("verify")) {
         (Some(SYSTEM_ROOTS), _) => Some(rustls_native_certs::load_native_certs().certs),
         (Some(path), false) if matches!(std::fs::exists(path), Ok(false)) => None,

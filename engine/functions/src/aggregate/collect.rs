@@ -55,7 +55,7 @@ fn array_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResu
 #[derive(Clone)]
 struct CollectedArrays {
     elem_type: Oid,
-    dims: smallvec::SmallVec<[Dimension; 2]>,
+    dims: smallvec::SmallVec<Dimension, 2>,
     elems: Vec<Datum>,
     array_count: i32,
 }

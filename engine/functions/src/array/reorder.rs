@@ -93,7 +93,7 @@ fn merge_sort<T: Copy>(items: &mut [T], compare: &impl Fn(T, T) -> PgResult<Orde
     }
     merge_sort(&mut items[..middle], compare)?;
     merge_sort(&mut items[middle..], compare)?;
-    let (left, mut right) = (smallvec::SmallVec::<[T; 8]>::from_slice(&items[..middle]), middle);
+    let (left, mut right) = (smallvec::SmallVec::<T, 8>::from(&items[..middle]), middle);
     for (at, item) in left.into_iter().enumerate() {
         crate::interrupts::check()?;
         while right < items.len() && compare(items[right], item)?.is_lt() {

@@ -126,7 +126,7 @@ impl WeightTable {
     /// Returns a sort key, whose byte order is the collation order.
     pub(crate) fn sort_key(&self, text: &str) -> Vec<u8> {
         let mut key = Vec::with_capacity(text.len() + 24);
-        let (mut elements, mut is_readable) = (SmallVec::<[&CollationElement; 64]>::new(), true);
+        let (mut elements, mut is_readable) = (SmallVec::<&CollationElement, 64>::new(), true);
         for element in self.elements(text) {
             match element.letter_weights[..] {
                 [byte] => key.push(byte),

@@ -402,7 +402,7 @@ fn build_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 pub(crate) fn object_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let mut out = String::from("{");
-    for (at, pair) in values.chunks_exact(2).enumerate() {
+    for (at, pair) in values.as_chunks::<2>().0.iter().enumerate() {
         if at > 0 {
             out.push_str(", ");
         }
@@ -443,7 +443,7 @@ fn build_jsonb_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> 
 
 pub(crate) fn jsonb_object_from_values(ctx: &CallContext<'_>, values: &[(Datum, Oid)]) -> PgResult<Datum> {
     let mut out = JsonbBuilder::new();
-    for (at, pair) in values.chunks_exact(2).enumerate() {
+    for (at, pair) in values.as_chunks::<2>().0.iter().enumerate() {
         if pair[0].0.is_null() {
             return Err(null_key_error(at, true));
         }
@@ -505,7 +505,7 @@ fn pairs_from_array(array: &ArrayValue) -> PgResult<KeyValuePairs<'_>> {
         [_, _] => {}
         _ => return Err(subscript_error("wrong number of array subscripts")),
     }
-    array.elems.chunks_exact(2).map(|both| key_value_pair(&both[0], &both[1])).collect()
+    array.elems.as_chunks().0.iter().map(|[key, value]| key_value_pair(key, value)).collect()
 }
 
 fn pairs_from_two_arrays<'a>(keys: &'a ArrayValue, values: &'a ArrayValue) -> PgResult<KeyValuePairs<'a>> {

@@ -24,7 +24,7 @@ pub(crate) fn path_index(text: &str) -> Option<i32> {
 }
 
 /// Returns the steps of a path that is given as a text array, or `None` if any step is NULL.
-fn path_steps(array: &ArrayValue) -> PgResult<Option<SmallVec<[&str; 8]>>> {
+fn path_steps(array: &ArrayValue) -> PgResult<Option<SmallVec<&str, 8>>> {
     if array.has_nulls() {
         return Ok(None);
     }

@@ -40,7 +40,7 @@ enum ItemValue<'a> {
 }
 
 /// The items that a path or an operand yields. Most yield one.
-pub(crate) type Items<'a> = SmallVec<[Item<'a>; 1]>;
+pub(crate) type Items<'a> = SmallVec<Item<'a>, 1>;
 
 impl<'a> Item<'a> {
     /// Returns the item for a whole top-level value, whose ID is `base_object_id`.

@@ -8,7 +8,7 @@ use crate::numeric::{
     BASE, DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_STORED_SCALE, MIN_SIGNIFICANT_DIGITS, Numeric,
 };
 use redoubt_error::PgResult;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::cmp::Ordering;
 
 impl Numeric {
@@ -169,10 +169,11 @@ impl Numeric {
             return Self::zero_with_scale(dscale);
         }
         // Each product is below 10^8, so a 64-bit sum can accumulate all of them without carrying.
-        let mut sums: SmallVec<[u64; 16]> = smallvec![0; self.digits.len() + other.digits.len()];
+        let mut sums: SmallVec<u64, 16> =
+            std::iter::repeat_n(0, self.digits.len() + other.digits.len()).collect();
         super::product::add_digit_products(&self.digits, &other.digits, &mut sums[1..]);
         let mut carry = 0u64;
-        let mut digits: Digits = smallvec![0; sums.len()];
+        let mut digits: Digits = std::iter::repeat_n(0, sums.len()).collect();
         for (digit, &sum) in digits.iter_mut().zip(&sums).rev() {
             let total = sum + carry;
             *digit = (total % BASE as u64) as i16;
@@ -244,7 +245,7 @@ fn add_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
     }
     let weight = a.weight.max(b.weight) + 1;
     let last = last_digit_weight(a).min(last_digit_weight(b));
-    let mut digits: Digits = smallvec![0; (weight - last + 1) as usize];
+    let mut digits: Digits = std::iter::repeat_n(0, (weight - last + 1) as usize).collect();
     let start = (weight - a.weight) as usize;
     digits[start..start + a.digits.len()].copy_from_slice(&a.digits);
     let start = (weight - b.weight) as usize;
@@ -267,7 +268,7 @@ fn sub_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
         return Numeric { kind, dscale, weight: a.weight, digits: a.digits.clone() };
     }
     let last = last_digit_weight(a).min(last_digit_weight(b));
-    let mut digits: Digits = smallvec![0; (a.weight - last + 1) as usize];
+    let mut digits: Digits = std::iter::repeat_n(0, (a.weight - last + 1) as usize).collect();
     digits[..a.digits.len()].copy_from_slice(&a.digits);
     let start = (a.weight - b.weight) as usize;
     for (digit, &other) in digits[start..start + b.digits.len()].iter_mut().zip(&b.digits) {
@@ -295,7 +296,7 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
         let divisor = b.iter().copied().fold(0, append);
         let mut dividend = a.iter().copied().chain(std::iter::repeat(0));
         let mut rest = dividend.by_ref().take(len - 1).fold(0, append);
-        let mut quotient: Digits = smallvec![0; count];
+        let mut quotient: Digits = std::iter::repeat_n(0, count).collect();
         for (digit, next) in quotient.iter_mut().zip(dividend) {
             let value = append(rest, next);
             (*digit, rest) = ((value / divisor) as i16, value % divisor);
@@ -304,7 +305,7 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
     }
     // Scaling both makes the divisor's first digit large enough for good estimates.
     let scale = BASE / (i32::from(b[0]) + 1);
-    let divisor: SmallVec<[i32; 16]> = multiply_digits(b.iter().copied(), b.len(), scale)[1..].into();
+    let divisor: SmallVec<i32, 16> = multiply_digits(b.iter().copied(), b.len(), scale)[1..].into();
     let total = len + count - 1;
     let padded = a.iter().copied().chain(std::iter::repeat(0)).take(total);
     let mut rest = multiply_digits(padded, total, scale);
@@ -331,8 +332,8 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
 }
 
 /// Returns `digits * factor`, with one extra leading digit for the carry.
-fn multiply_digits(digits: impl Iterator<Item = i16>, len: usize, factor: i32) -> SmallVec<[i32; 32]> {
-    let mut out: SmallVec<[i32; 32]> = smallvec![0; len + 1];
+fn multiply_digits(digits: impl Iterator<Item = i16>, len: usize, factor: i32) -> SmallVec<i32, 32> {
+    let mut out: SmallVec<i32, 32> = std::iter::repeat_n(0, len + 1).collect();
     for (slot, digit) in out[1..].iter_mut().zip(digits) {
         *slot = i32::from(digit) * factor;
     }

@@ -162,7 +162,7 @@ impl Numeric {
         dscale: u8,
         stored: [[u8; 2]; N],
     ) -> bool {
-        let (weight, dscale, mut digits) = (i32::from(weight), i32::from(dscale), [0; 8]);
+        let (weight, dscale, mut digits) = (i32::from(weight), i32::from(dscale), [0; N]);
         for (digit, bytes) in digits.iter_mut().zip(stored) {
             *digit = i16::from_be_bytes(bytes);
             if !(0..BASE as i16).contains(digit) {
@@ -170,10 +170,10 @@ impl Numeric {
             }
         }
         // Digits on the heap would have to be freed, and this function is faster if it calls no other.
-        if self.digits.spilled() || !is_normalized(&digits[..N], weight, dscale) {
+        if self.digits.spilled() || !is_normalized(&digits, weight, dscale) {
             return false;
         }
-        *self = Numeric { kind, dscale, weight, digits: Digits::from_buf_and_len(digits, N) };
+        *self = Numeric { kind, dscale, weight, digits: Digits::from(digits) };
         true
     }
 }

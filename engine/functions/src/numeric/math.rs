@@ -49,7 +49,7 @@ fn result_scale(computed_scale: i32, operand_scale: i32) -> i32 {
 fn unit_in_last_place(scale: i32) -> Numeric {
     let weight = (-scale).div_euclid(DEC_DIGITS);
     let digit = 10i16.pow((-scale).rem_euclid(DEC_DIGITS) as u32);
-    Numeric { kind: Kind::Positive, dscale: scale.max(0), weight, digits: Digits::from_slice(&[digit]) }
+    Numeric { kind: Kind::Positive, dscale: scale.max(0), weight, digits: Digits::from([digit]) }
 }
 
 /// Returns the approximate `log10` of a positive number of any magnitude.

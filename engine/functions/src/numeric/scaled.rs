@@ -107,7 +107,7 @@ impl Numeric {
             kind: if units < 0 { Kind::Negative } else { Kind::Positive },
             dscale: scale,
             weight: digits.len() as i32 - 1 - (scale + padding) / DEC_DIGITS,
-            digits: Digits::from_slice(&digits[..=last]),
+            digits: Digits::from(&digits[..=last]),
         }
     }
 }

@@ -51,7 +51,7 @@ fn json_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (absent, unique): (bool, bool) = (arg(args, 0)?, arg(args, 1)?);
     let is_jsonb = ctx.result_type == types::JSONB;
     let (mut seen, mut kept) = (SeenKeys::default(), Vec::new());
-    for (at, pair) in args_with_types(ctx, args, 2).chunks_exact(2).enumerate() {
+    for (at, pair) in args_with_types(ctx, args, 2).as_chunks::<2>().0.iter().enumerate() {
         let ((key, key_type), (value, value_type)) = (&pair[0], &pair[1]);
         // For `jsonb`, ABSENT ON NULL also omits JSON nulls.
         let is_left_out = absent

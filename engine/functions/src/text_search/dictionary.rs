@@ -12,7 +12,7 @@ use crate::text::unicode::CtypeRules;
 use crate::{ArrayValue, CallContext, Datum, ScalarFn, types};
 use redoubt_error::{PgError, PgResult, code};
 use rustc_hash::{FxHashMap, FxHashSet};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// The built-in stop word lists, one per paragraph. The first word of each paragraph is the list's name.
 const STOP_WORDS: &str = include_str!("stop_words.txt");
@@ -53,11 +53,11 @@ pub(crate) struct WordLexeme {
 }
 
 /// The lexemes of a word; a stop word has none.
-pub(crate) type WordLexemes = SmallVec<[WordLexeme; 1]>;
+pub(crate) type WordLexemes = SmallVec<WordLexeme, 1>;
 
 impl WordLexeme {
     pub(super) fn single_lexeme_list(text: String, is_prefix: bool) -> WordLexemes {
-        smallvec![WordLexeme { text, variant_number: 0, is_prefix }]
+        SmallVec::from([WordLexeme { text, variant_number: 0, is_prefix }])
     }
 }
 

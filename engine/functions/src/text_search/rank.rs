@@ -67,7 +67,7 @@ fn document_length(vector: &TsVector) -> usize {
     vector.lexemes().map(|lexeme| lexeme.positions().len().max(1)).sum()
 }
 
-type QueryWords<'q> = SmallVec<[&'q QueryWord; 8]>;
+type QueryWords<'q> = SmallVec<&'q QueryWord, 8>;
 
 /// Collects the words of a query in PostgreSQL's storage order, with right operands first.
 #[recursive::recursive]
@@ -113,7 +113,7 @@ fn rank_and_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResul
     }
     let weight = |position: Position| weights[usize::from(position.weight)];
     let mut result = -1.0_f32;
-    let mut found: SmallVec<[Option<Lexeme<'_>>; 8]> = smallvec::smallvec![None; words.len()];
+    let mut found: SmallVec<Option<Lexeme<'_>>, 8> = std::iter::repeat_n(None, words.len()).collect();
     for (at, word) in words.iter().enumerate() {
         for here in matching_lexemes(vector, word) {
             found[at] = Some(here);
@@ -204,7 +204,7 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
 struct QueryWordOccurrence {
     position: Position,
     /// The indexes of the query words that occur at this position.
-    word_indexes: SmallVec<[usize; 2]>,
+    word_indexes: SmallVec<usize, 2>,
 }
 
 /// A candidate cover for `ts_rank_cd`: the query words that occur in a range of the text, with their positions.
@@ -266,7 +266,7 @@ fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Quer
             Some(entry) if last == Some((position.word_number, position.weight, lexeme)) => {
                 entry.word_indexes.push(word)
             }
-            _ => entries.push(QueryWordOccurrence { position, word_indexes: smallvec::smallvec![word] }),
+            _ => entries.push(QueryWordOccurrence { position, word_indexes: SmallVec::from([word]) }),
         }
         last = Some((position.word_number, position.weight, lexeme));
     }

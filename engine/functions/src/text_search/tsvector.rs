@@ -26,7 +26,7 @@ pub struct Position {
 }
 
 /// The positions of a lexeme that is not part of a vector yet.
-pub(crate) type Positions = SmallVec<[Position; 4]>;
+pub(crate) type Positions = SmallVec<Position, 4>;
 
 /// A lexeme of a vector, with its positions.
 #[derive(Clone, Copy, Debug)]

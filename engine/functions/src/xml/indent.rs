@@ -60,12 +60,10 @@ fn find_doctype(body: &str) -> PgResult<Option<(usize, String)>> {
         match reader.read_event() {
             Ok(Event::Text(_)) => {}
             Ok(Event::Comment(_) | Event::PI(_)) => before += 1,
-            Ok(Event::DocType(found)) if found.contains(&b'[') => {
+            Ok(Event::DocType(found)) if found.contains('[') => {
                 return Err(PgError::unsupported("INDENT of a document with an internal DTD"));
             }
-            Ok(Event::DocType(found)) => {
-                return Ok(Some((before, String::from_utf8_lossy(&found).into_owned())));
-            }
+            Ok(Event::DocType(found)) => return Ok(Some((before, found.to_string()))),
             _ => return Ok(None),
         }
     }

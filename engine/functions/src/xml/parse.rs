@@ -146,7 +146,7 @@ impl<'t> Parser<'t> {
             }
             Event::Decl(found) => {
                 let standalone = found.standalone().map(Result::unwrap_or_default);
-                if found.version().is_err() || !matches!(standalone.as_deref(), None | Some(b"yes" | b"no")) {
+                if found.version().is_err() || !matches!(standalone.as_deref(), None | Some("yes" | "no")) {
                     self.record_fatal_error(at, BAD_DECLARATION_MSG);
                 }
             }
@@ -197,22 +197,17 @@ impl<'t> Parser<'t> {
         // The library's own check for duplicate attribute names takes quadratic time.
         let mut names = HashSet::new();
         for attribute in element.attributes().with_checks(false) {
-            let attribute = attribute.ok().filter(|attribute| !attribute.value.contains(&b'<'));
-            let key = attribute.as_ref().and_then(|attribute| str::from_utf8(attribute.key.0).ok());
-            let Some((key, attribute)) = key.filter(|key| is_name(key)).zip(attribute) else {
+            let Some(attribute) = attribute.ok().filter(|one| is_name(one.key.0) && !one.value.contains('<'))
+            else {
                 self.record_fatal_error(end, "attributes construct error");
                 break;
             };
+            let key = attribute.key.0;
             if !names.insert(key) {
                 self.record_error(end, &format!("Attribute {key} redefined"));
             }
             let mut value = String::new();
-            self.expand_references(
-                &String::from_utf8_lossy(&attribute.value).replace(is_space, " "),
-                at,
-                0,
-                &mut value,
-            )?;
+            self.expand_references(&attribute.value.replace(is_space, " "), at, 0, &mut value)?;
             match key.split_once(':').unwrap_or((key, "")) {
                 ("xmlns", prefix) if self.builds_tree => self.declare_namespace(prefix, &value, end)?,
                 _ => self.push_node(Kind::Attribute, key, &value)?,

@@ -33,8 +33,8 @@ fn evaluate_xpath_args<'a>(env: &dyn Env, args: &'a [Datum]) -> PgResult<(Value,
                 .detail("The array must be two-dimensional with length of the second axis equal to 2."));
         }
         let part = |value| require_non_null(value, "neither namespace name nor URI may be null");
-        for pair in pairs.elems.chunks_exact(2) {
-            namespaces.insert(part(&pair[0])?, part(&pair[1])?);
+        for [name, uri] in pairs.elems.as_chunks().0 {
+            namespaces.insert(part(name)?, part(uri)?);
         }
     }
     let path = parse_xpath(arg(args, 0)?, "empty XPath expression")?;

@@ -35,13 +35,13 @@ pub fn name_to_identifier(mut name: &str) -> String {
 }
 
 pub(super) fn escape_text(text: &str) -> String {
-    quick_xml::escape::partial_escape(text).replace('\r', "&#x0d;")
+    quick_xml::escape::partial_escape(text).replace("&#13;", "&#x0d;")
 }
 
 /// Escapes a text for use as a double-quoted attribute value.
 pub fn escape_attribute(text: &str) -> String {
     let escaped = quick_xml::escape::partial_escape(text).replace('"', "&quot;");
-    escaped.replace('\n', "&#10;").replace('\r', "&#13;").replace('\t', "&#9;")
+    escaped.replace('\n', "&#10;").replace('\t', "&#9;")
 }
 
 /// Appends `<name>value</name>`.

@@ -45,8 +45,8 @@ impl Element {
                     let closed = open.pop()?;
                     open.last_mut()?.children.push(closed);
                 }
-                Event::Text(text) => open.last_mut()?.text += &text.decode().ok()?,
-                Event::CData(text) => open.last_mut()?.text += &text.decode().ok()?,
+                Event::Text(text) => open.last_mut()?.text += &text,
+                Event::CData(text) => open.last_mut()?.text += &text,
                 Event::GeneralRef(name) => open
                     .last_mut()?
                     .text
@@ -64,7 +64,6 @@ impl Element {
 
     /// Builds an element from its start tag. Attributes from other namespaces are omitted, except for XLink attributes.
     fn from_start_tag(start: &BytesStart<'_>, prefixes: &NamespaceScopes) -> Option<Element> {
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let is_foreign = |name: QName<'_>| {
             name.prefix().is_some() && prefixes.namespace_kind(name) == NamespaceKind::Foreign
         };
@@ -72,10 +71,10 @@ impl Element {
             .filter(|one| !one.as_ref().is_ok_and(|one| is_foreign(one.key)))
             .map(|one| {
                 let one = one.ok()?;
-                Some((text(one.key.local_name().as_ref()), unescape(&text(&one.value)).ok()?.into_owned()))
+                Some((one.key.local_name().into_inner().into(), unescape(&one.value).ok()?.into_owned()))
             })
             .collect::<Option<_>>()?;
-        Some(Element { name: text(start.local_name().as_ref()), attributes, ..Element::default() })
+        Some(Element { name: start.local_name().into_inner().into(), attributes, ..Element::default() })
     }
 
     pub(super) fn attribute(&self, name: &str) -> Option<&str> {
@@ -101,9 +100,9 @@ enum NamespaceKind {
 #[derive(Default)]
 struct NamespaceScopes {
     /// The declarations of each prefix, with the innermost one last. The default namespace has the empty prefix.
-    bindings: HashMap<Vec<u8>, Vec<NamespaceKind>>,
+    bindings: HashMap<String, Vec<NamespaceKind>>,
     /// For each open element, the prefixes that it has declared.
-    declared_prefixes: Vec<Vec<Vec<u8>>>,
+    declared_prefixes: Vec<Vec<String>>,
 }
 
 impl NamespaceScopes {
@@ -112,13 +111,13 @@ impl NamespaceScopes {
         for attribute in interruptible(start.attributes().with_checks(false)) {
             let attribute = attribute.ok()?;
             let prefix = match attribute.key.as_namespace_binding() {
-                Some(PrefixDeclaration::Named(prefix)) => prefix.to_vec(),
-                Some(PrefixDeclaration::Default) => Vec::new(),
+                Some(PrefixDeclaration::Named(prefix)) => prefix.to_owned(),
+                Some(PrefixDeclaration::Default) => String::new(),
                 None => continue,
             };
             self.bindings.entry(prefix.clone()).or_default().push(match &*attribute.value {
-                name if name.is_empty() || name.starts_with(own.as_bytes()) => NamespaceKind::Expected,
-                name if name.starts_with(XLINK_NAMESPACE.as_bytes()) => NamespaceKind::XLink,
+                name if name.is_empty() || name.starts_with(own) => NamespaceKind::Expected,
+                name if name.starts_with(XLINK_NAMESPACE) => NamespaceKind::XLink,
                 _ => NamespaceKind::Foreign,
             });
             declared.push(prefix);
@@ -134,8 +133,8 @@ impl NamespaceScopes {
     }
 
     fn namespace_kind(&self, name: QName<'_>) -> NamespaceKind {
-        match name.prefix().map_or(&[][..], |prefix| prefix.into_inner()) {
-            b"xml" | b"xmlns" => NamespaceKind::Foreign,
+        match name.prefix().map_or("", |prefix| prefix.into_inner()) {
+            "xml" | "xmlns" => NamespaceKind::Foreign,
             prefix => self
                 .bindings
                 .get(prefix)

@@ -144,8 +144,8 @@ fn blocks_to_damage(storage: &CrashSimStorage) -> Vec<(String, usize)> {
         let bytes = storage.durable_contents(&name).unwrap_or_default();
         let wants_all = prefix.as_ref().is_some_and(|prefix| name.starts_with(prefix));
         let last = (bytes.len() / BLOCK_BYTES).saturating_sub(1);
-        for (block, bytes) in bytes.chunks_exact(BLOCK_BYTES).enumerate() {
-            if bytes != [0; BLOCK_BYTES] && (wants_all || block % 100 == 0 || block == 2 || block == last) {
+        for (block, bytes) in bytes.as_chunks::<BLOCK_BYTES>().0.iter().enumerate() {
+            if *bytes != [0; BLOCK_BYTES] && (wants_all || block % 100 == 0 || block == 2 || block == last) {
                 chosen.push((name.clone(), block));
             }
         }

@@ -94,12 +94,9 @@ impl MockApiServer {
         fs::write(folder.path().join("ca.crt"), own.cert.pem()).expect("written");
         fs::write(folder.path().join("token"), "first\n").expect("written");
         let key = own.signing_key.serialize_der().try_into().expect("a key");
-        let tls =
-            rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-                .with_safe_default_protocol_versions()
-                .and_then(|tls| {
-                    tls.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key)
-                });
+        let tls = rustls::ServerConfig::builder_with_provider(redoubt_crypto::tls_provider().into())
+            .with_safe_default_protocol_versions()
+            .and_then(|tls| tls.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key));
         let api_server_address = listener.local_addr().expect("bound").to_string();
         let model = Arc::new(Self {
             account: ServiceAccount { api_server_address, credentials_dir: folder.path().into() },

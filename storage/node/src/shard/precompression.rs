@@ -4,7 +4,6 @@
 //! The writer's messages are only fetched and compressed here. The segments receive them, in order, in the write loop's
 //! next iteration.
 
-use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::pin::pin;
 
@@ -59,7 +58,7 @@ impl<S: Storage> Shard<S> {
         appended
     }
 
-    async fn precompress(&self, next: &mut WriteLoopMessages) -> Infallible {
+    async fn precompress(&self, next: &mut WriteLoopMessages) -> ! {
         // Yield twice, because the event loop submits the write only after every second poll.
         yield_now().await;
         yield_now().await;
@@ -68,13 +67,13 @@ impl<S: Storage> Shard<S> {
             if max_bytes == 0
                 || !poll_fn(|context| self.handle.poll_write_messages(context, max_bytes, next)).await
             {
-                return pending().await;
+                pending::<!>().await;
             }
             // Wake the write loop, so that it does not wait for what was just taken from the inbox, even if that was
             // only a tick.
             self.writes.wake();
             if next.messages.len() == known {
-                return pending().await;
+                pending::<!>().await;
             }
             let mut distinct: Vec<_> = record_batches_in(&next.messages[known..]).collect();
             distinct.dedup_by(|a, b| a.shares_bytes_with(b));

@@ -296,7 +296,7 @@ impl ShardHarness {
     pub fn request_status(&mut self, node: usize, request: RequestId) -> Status {
         self.send(Message::StatusRequest(StatusRequest { to: address(node), request }));
         let status = self.responses.iter().find_map(|message| match message {
-            Message::Status(status) => Some(Status::clone(status)),
+            Message::Status(status) => Some(*status),
             _ => None,
         });
         status.unwrap_or_else(|| panic!("no status: {:?} {:?}", self.responses, self.exit_error))

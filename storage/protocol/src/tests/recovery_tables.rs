@@ -196,7 +196,7 @@ fn truncated_records_of_an_absent_segment_do_not_count() {
     let decision = expect_decision(&[group_reports(0, reports)]);
     assert_eq!((decision.vcl, decision.vdl), (lsn(51), lsn(5)));
     // The same applies if the absent segment has the most live records.
-    present.contiguous_runs.truncate(0);
+    present.contiguous_runs.clear();
     (present.scl, present.cpls) = (lsn(0), vec![]);
     let mut reports = four_identical_reports(present);
     reports.push(absent);

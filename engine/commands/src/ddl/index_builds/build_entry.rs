@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 pub(crate) struct BuildEntry {
     /// The key's first eight bytes as a big-endian number, which decides most comparisons.
     key_prefix: u64,
-    key_and_payload: SmallVec<[u8; 16]>,
+    key_and_payload: SmallVec<u8, 16>,
     key_len: u32,
     pub tid: Tid,
     pub is_live: bool,
@@ -26,8 +26,8 @@ const HEADER_BYTES: usize = 12;
 impl BuildEntry {
     pub(crate) fn new(key: &[u8], payload: &[u8], tid: Tid, (live, has_null): (bool, bool)) -> Self {
         let mut bytes = SmallVec::with_capacity(key.len() + payload.len());
-        bytes.extend_from_slice(key);
-        bytes.extend_from_slice(payload);
+        bytes.extend(key);
+        bytes.extend(payload);
         Self::from_bytes(bytes, key.len(), tid, (live, has_null))
     }
 
@@ -71,7 +71,7 @@ impl BuildEntry {
     }
 
     fn from_bytes(
-        key_and_payload: SmallVec<[u8; 16]>,
+        key_and_payload: SmallVec<u8, 16>,
         key_bytes: usize,
         tid: Tid,
         (is_live, has_null): (bool, bool),
@@ -163,7 +163,7 @@ impl Sortable for BuildEntry {
         if key_bytes > rest.len() {
             return Err(damaged());
         }
-        Ok(Self::from_bytes(SmallVec::from_slice(rest), key_bytes, tid, (live != 0, has_null != 0)))
+        Ok(Self::from_bytes(SmallVec::from(rest), key_bytes, tid, (live != 0, has_null != 0)))
     }
 
     fn memory_bytes(&self) -> usize {

@@ -177,9 +177,9 @@ fn report_shell_types(
                 "SQL function cannot {does} shell type {shown}"
             )));
         }
-        let pos = Some(*pos).filter(|_| {
-            *used == TypeUsage::Argument && redoubt_version::Behavior::DefinitionErrorPositions.is_enabled()
-        });
+        let pos = (*used == TypeUsage::Argument
+            && redoubt_version::Behavior::DefinitionErrorPositions.is_enabled())
+        .then_some(*pos);
         let used = if *used == TypeUsage::Argument { "argument" } else { "return" };
         let message = format!("{used} type {shown} is only a shell");
         scope.tx.notice(

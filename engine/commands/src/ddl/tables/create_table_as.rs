@@ -64,7 +64,7 @@ pub fn create_table_as(
         CreateTableAsSource::Execute(execute) => bind(execute)?,
     };
     // Take the snapshot first, so that a query on the catalogs does not see the table that it is filling.
-    let before = Some(StatementScope::current(tx)?.snapshot.clone()).filter(|_| planned.plan.read_only);
+    let before = planned.plan.read_only.then_some(StatementScope::current(tx)?.snapshot.clone());
     let table = create_table_for_plan(tx, into, &planned)?;
     if !create.with_data {
         return Ok(if matches!(create.source, CreateTableAsSource::Execute(_)) {

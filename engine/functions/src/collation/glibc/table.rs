@@ -5,7 +5,7 @@ use super::{GlibcRelease, Language};
 use icu_normalizer::DecomposingNormalizerBorrowed;
 use regex_syntax::hir::{Class, HirKind};
 use rustc_hash::FxHashMap;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The punctuation and symbol characters, in the order in which glibc sorts them before version 2.28.
@@ -40,16 +40,16 @@ pub(super) enum FourthLevelWeight {
     LetterVariant,
     /// A fourth-level weight that sorts below the default weight of letters, such as the weight of a punctuation
     /// character.
-    BelowCommon(SmallVec<[u8; 8]>),
+    BelowCommon(SmallVec<u8, 8>),
 }
 
 /// One or more characters that sort as a unit.
 #[derive(Clone, Default)]
 pub(super) struct CollationElement {
-    pub letter_weights: SmallVec<[u8; 8]>,
+    pub letter_weights: SmallVec<u8, 8>,
     /// The sort ranks of the collation element's accents; 0 means no accent.
-    pub accent_ranks: SmallVec<[u16; 4]>,
-    pub case_weights: SmallVec<[u8; 8]>,
+    pub accent_ranks: SmallVec<u16, 4>,
+    pub case_weights: SmallVec<u8, 8>,
     pub fourth_level: FourthLevelWeight,
     /// Whether the collation element's accents are compared starting from the end of the string.
     pub has_backward_accents: bool,
@@ -81,11 +81,11 @@ impl WeightTable {
     pub(crate) fn new(language: Language) -> WeightTable {
         let punctuation =
             if language.is_before_glibc_2_28() { PUNCTUATION_BEFORE_2_28 } else { PUNCTUATION_SINCE_2_28 };
-        let unknown = FourthLevelWeight::BelowCommon(smallvec![if language.is_before_glibc_2_28() {
+        let unknown = FourthLevelWeight::BelowCommon(SmallVec::from([if language.is_before_glibc_2_28() {
             GLIBC_2_26_UNKNOWN_CHAR_WEIGHT
         } else {
             UNKNOWN_CHAR_WEIGHT
-        }]);
+        }]));
         let mut table = WeightTable {
             release: language.release,
             elements: vec![CollationElement {
@@ -124,8 +124,11 @@ impl WeightTable {
             table.add_element(text, element, weights, weights.second_accent.as_ref().map(rank));
         }
         if matches!(language.alphabet, "ja" | "ko") {
-            let letter =
-                if language.alphabet == "ja" { smallvec![MIN_WEIGHT_BYTE] } else { smallvec![u8::MAX; 3] };
+            let letter = if language.alphabet == "ja" {
+                SmallVec::from([MIN_WEIGHT_BYTE])
+            } else {
+                SmallVec::from([u8::MAX; 3])
+            };
             table.elements[0] = CollationElement { letter_weights: letter, ..CollationElement::default() };
         }
         table
@@ -136,7 +139,7 @@ impl WeightTable {
     fn encode_letter_weights<'w>(
         &mut self,
         weighed: &'w [(String, Weights)],
-    ) -> BTreeMap<&'w LetterWeight, SmallVec<[u8; 8]>> {
+    ) -> BTreeMap<&'w LetterWeight, SmallVec<u8, 8>> {
         const USABLE_BYTE_VALUES: usize = 256 - MIN_WEIGHT_BYTE as usize;
         let letters_of = |(_, weights): &'w (String, Weights)| &weights.letters;
         let short: BTreeSet<_> =
@@ -148,10 +151,10 @@ impl WeightTable {
             if lead < u8::MAX && (is_short || used >= USABLE_BYTE_VALUES) {
                 (lead, used) = (lead + 1, 0);
             }
-            let bytes: SmallVec<[u8; 8]> = match lead {
-                u8::MAX => smallvec![lead, digit(used / USABLE_BYTE_VALUES), digit(used)],
-                _ if is_short => smallvec![lead],
-                _ => smallvec![lead, digit(used)],
+            let bytes: SmallVec<u8, 8> = match lead {
+                u8::MAX => SmallVec::from([lead, digit(used / USABLE_BYTE_VALUES), digit(used)]),
+                _ if is_short => SmallVec::from([lead]),
+                _ => SmallVec::from([lead, digit(used)]),
             };
             used = if bytes.len() == 1 { USABLE_BYTE_VALUES } else { used + 1 };
             self.weight_len_by_first_byte[usize::from(lead)] = bytes.len() as u8;
@@ -176,7 +179,7 @@ impl WeightTable {
             let listed = self.punctuation.iter().position(|listed| *listed == first);
             element.is_recoverable_from_sort_key = listed.is_some();
             element.fourth_level = FourthLevelWeight::BelowCommon(match listed {
-                Some(at) => smallvec![FIRST_PUNCTUATION_WEIGHT + at as u8],
+                Some(at) => SmallVec::from([FIRST_PUNCTUATION_WEIGHT + at as u8]),
                 None => self.symbol_or_mark_weight(first, element.accent_ranks.first().copied()),
             });
         } else {
@@ -197,7 +200,7 @@ impl WeightTable {
                 None if first == ' ' && element.case_weights.is_empty()
                     || weights.sorts_before_punctuation =>
                 {
-                    FourthLevelWeight::BelowCommon(smallvec![BLANK_WEIGHT])
+                    FourthLevelWeight::BelowCommon(SmallVec::from([BLANK_WEIGHT]))
                 }
                 None if self.release == GlibcRelease::V2_26
                     || element.case_weights.is_empty()
@@ -224,7 +227,7 @@ impl WeightTable {
         self.contractions.insert(text.into(), position);
     }
 
-    fn symbol_or_mark_weight(&self, c: char, accent: Option<u16>) -> SmallVec<[u8; 8]> {
+    fn symbol_or_mark_weight(&self, c: char, accent: Option<u16>) -> SmallVec<u8, 8> {
         let class = match (self.release, accent) {
             (GlibcRelease::V2_26, _) if c.is_control() => GLIBC_2_26_CONTROL_CHAR_WEIGHT,
             (GlibcRelease::V2_28, Some(rank)) => return weight_bytes_for_rank(COMBINING_MARK_WEIGHT, rank),
@@ -303,8 +306,8 @@ fn bytes_to_u32(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte))
 }
 
-fn weight_bytes_for_rank(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
-    smallvec![class, 1 + (rank / 255) as u8, 1 + (rank % 255) as u8]
+fn weight_bytes_for_rank(class: u8, rank: u16) -> SmallVec<u8, 8> {
+    SmallVec::from([class, 1 + (rank / 255) as u8, 1 + (rank % 255) as u8])
 }
 
 /// Computes the sort weights of all of a language's collation elements.

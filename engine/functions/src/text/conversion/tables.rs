@@ -76,6 +76,7 @@ const NO_DIFFERENCES: WhatwgDifferences = WhatwgDifferences {
     remapped_codes: &[],
     encode_overrides: &[],
 };
+#[expect(clippy::single_range_in_vec_init)]
 const WIN1255: WhatwgDifferences = WhatwgDifferences { unassigned_codes: &[0xCA..=0xCA], ..NO_DIFFERENCES };
 const KOI8U: WhatwgDifferences = WhatwgDifferences {
     remapped_codes: &[(0xAE..=0xAE, '\u{255D}'), (0xBE..=0xBE, '\u{256C}')],

@@ -215,7 +215,7 @@ impl LevelPlanner<'_, '_> {
     /// Whether the inner path is sorted by the merge keys. For a clause that is in no equivalence class, such as an
     /// outer join's, the path key describes only the outer operand.
     fn has_inner_order(&self, pair: &JoinPair<'_>, inner: &Path, keys: &[(PathKey, Rc<Clause>)]) -> bool {
-        let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
+        let mut order: SmallVec<PathKey, 4> = SmallVec::new();
         for (key, clause) in keys {
             let Some((left, right)) = clause.operands() else { return false };
             let side = strip_relabel(if clause.left_is_outer(pair.outer, pair.inner) == Some(true) {
@@ -258,8 +258,8 @@ fn can_merge_cross_type(
 
 /// Returns the order that the outer input needs: the merge keys, with each equivalence class only once.
 #[inline]
-fn outer_sort_order(keys: &[(PathKey, Rc<Clause>)]) -> SmallVec<[PathKey; 4]> {
-    let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
+fn outer_sort_order(keys: &[(PathKey, Rc<Clause>)]) -> SmallVec<PathKey, 4> {
+    let mut order: SmallVec<PathKey, 4> = SmallVec::new();
     for (key, _) in keys {
         if !order.iter().any(|known| known.equivalence_class == key.equivalence_class) {
             order.push(*key);
