@@ -102,7 +102,11 @@ impl<'t> Parser<'t> {
                         &format!("Couldn't find end of Start Tag {name} line {line}"),
                     );
                 }
-                Err(error) => self.record_fatal_error(reader.error_position() as usize, &error.to_string()),
+                Err(error) => {
+                    // The library's own message names only the class of the error.
+                    let cause = std::error::Error::source(&error).unwrap_or(&error);
+                    self.record_fatal_error(reader.error_position() as usize, &cause.to_string());
+                }
             }
         }
         if let Some(&(name, at, _)) = self.open_elements.last() {
@@ -389,4 +393,15 @@ fn leading_name(text: &str) -> &str {
 
 pub(super) fn is_name(name: &str) -> bool {
     name.starts_with(|c| !matches!(c, '0'..='9' | '-' | '.')) && name.chars().all(is_name_char)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_error_of_the_tokenizer_names_its_cause() {
+        for (text, cause) in [("<a><!-- b", "comment not closed"), ("<!-- a -- b -->", "`--`")] {
+            let errors = super::well_formedness_errors(text, false).unwrap().unwrap();
+            assert!(errors.contains(cause), "{errors}");
+        }
+    }
 }
