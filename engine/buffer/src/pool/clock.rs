@@ -1,6 +1,7 @@
 //! Clock-sweep eviction, and resizing of the pool.
 
 use super::{AccessHint, BufferPool, MAX_USAGE_COUNT, PageTable, PoolEntry};
+use parking_lot::RwLockWriteGuard;
 use redoubt_page::Lsn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,7 +40,11 @@ impl BufferPool {
                     leaving.extend(self.finish_eviction(table.remove(place)));
                     dropped += 1;
                 }
-                self.write_to_file_cache(table, leaving);
+                // Let threads that are waiting for the shard run before the next batch.
+                RwLockWriteGuard::unlock_fair(table);
+                if let Some(cache) = self.inner.file_cache.get() {
+                    leaving.into_iter().for_each(|page| cache.write(page));
+                }
             }
         }
     }

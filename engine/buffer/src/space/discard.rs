@@ -7,6 +7,7 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use parking_lot::MutexGuard;
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, Page, PageId, PatchTarget};
 
@@ -74,7 +75,7 @@ impl Space {
     /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
     pub fn truncate_leading_blocks(&self, relation: &Relation, end: BlockNo) -> PgResult<()> {
         while relation.first_block() < end {
-            let _tail = relation.extension_lock.lock();
+            let tail = relation.extension_lock.lock();
             let start = relation.first_block();
             let first = end.clamp(start, start.saturating_add(PAGES_PER_MTR));
             // The blocks may be read until the truncation commits, so pin them to keep them from being installed as
@@ -86,6 +87,8 @@ impl Space {
                 .collect::<PgResult<Vec<_>>>()?;
             self.discard_blocks(relation, start..first, FIRST_BLOCK_OFFSET, &first.to_le_bytes())?
                 .commit_with_callback(|_| relation.first_block.store(first, Ordering::Release));
+            // Let threads that are waiting to extend the relation run first.
+            MutexGuard::unlock_fair(tail);
         }
         Ok(())
     }
