@@ -69,8 +69,7 @@ pub fn is_client_error_message(text: &str) -> bool {
 /// Creates HTTP clients that convert an error inside a `200 OK` response to the error's proper status.
 ///
 /// S3 sends `200 OK` before it has finished a CompleteMultipartUpload or a CopyObject, and reports a later failure in
-/// the body. `object_store` only searches such a body for two error codes. It would miss other errors, and mistake the
-/// success of an object named `SlowDown.csv` for a failure.
+/// the body. `object_store` retries only four error codes in such a body, and reports no status for any.
 #[derive(Debug)]
 pub(crate) struct ErrorCheckingConnector;
 
@@ -94,11 +93,9 @@ impl HttpService for ErrorInSuccessBodyService {
             return Ok(response);
         }
         let (mut head, body) = response.into_parts();
-        let mut body = String::from_utf8_lossy(&body.bytes().await?).into_owned();
+        let body = String::from_utf8_lossy(&body.bytes().await?).into_owned();
         if let Some(code) = xml_element_text(&body, "Code") {
             head.status = status_for_error_code(code).try_into().expect("it is a valid status");
-        } else if let Some(tag) = xml_element_text(&body, "ETag") {
-            body = format!("<Result><ETag>{tag}</ETag></Result>");
         }
         Ok(HttpResponse::from_parts(head, body.into()))
     }

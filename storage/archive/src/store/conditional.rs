@@ -16,8 +16,8 @@ use crate::error::{ArchiveError, Result};
 /// The HTTP status with which a store rejects conditional writes that it does not support.
 const HTTP_NOT_IMPLEMENTED: u16 = 501;
 
-/// The archive folders whose object store does not support conditional writes. This is remembered because the S3 client
-/// would retry each such write for seconds.
+/// The archive folders whose object store does not support conditional writes. Their writes are not tried with a
+/// condition again.
 static FOLDERS_WITHOUT_CONDITIONAL_PUT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// An object's version: its ETag in a bucket, or its content in a directory.
