@@ -26,8 +26,8 @@ const HEADER_BYTES: usize = 12;
 impl BuildEntry {
     pub(crate) fn new(key: &[u8], payload: &[u8], tid: Tid, (live, has_null): (bool, bool)) -> Self {
         let mut bytes = SmallVec::with_capacity(key.len() + payload.len());
-        bytes.extend(key);
-        bytes.extend(payload);
+        bytes.extend_from_slice_copy(key);
+        bytes.extend_from_slice_copy(payload);
         Self::from_bytes(bytes, key.len(), tid, (live, has_null))
     }
 
