@@ -75,7 +75,12 @@ pub(crate) struct ErrorCheckingConnector;
 
 impl HttpConnector for ErrorCheckingConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(ErrorInSuccessBodyService(ReqwestConnector::default().connect(options)?)))
+        // Only the innermost error says what is wrong, for example that the machine has no certificates.
+        let client = ReqwestConnector::default().connect(options).map_err(|error| {
+            let cause = iter::successors(error.source(), |cause| (*cause).source()).last();
+            crate::generic_error(cause.map_or_else(|| error.to_string(), ToString::to_string))
+        })?;
+        Ok(HttpClient::new(ErrorInSuccessBodyService(client)))
     }
 }
 

@@ -4,8 +4,9 @@ use super::ROW_COUNT_QUERY;
 use crate::paused::PausedCommand;
 use crate::{DataDir, location_setting, restore, run_redoubt, start, wait_until};
 use redoubt_conformance::members::{MemberProcess, cluster_status};
-use redoubt_conformance::s3::{ProxyMode, S3Server};
+use redoubt_conformance::s3::{ProxyMode, S3Server, set_credentials};
 use redoubt_conformance::{Daemon, Server, etcd_path, redoubt_binary, unused_port_range};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -99,4 +100,14 @@ fn instances_stay_stopped_until_a_backtrack_denied_by_s3_is_finished() {
     assert_eq!(server.psql(ROW_COUNT_QUERY), "100");
     assert!(!Server::read_log(&home.0).contains("a backtrack was interrupted"), "{}", server.log_tail());
     assert_eq!(server.stop(), Some(0));
+}
+
+#[test]
+fn https_on_a_machine_without_certificates_names_them() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("s3://backups/a?endpoint=https://{}", listener.local_addr().expect("an address"));
+    let mut command = Command::new(redoubt_binary());
+    let output = set_credentials(&mut command).args(["ctl", "backup", "list", "-D", &url]).output();
+    let log = String::from_utf8_lossy(&output.expect("it runs").stderr).into_owned();
+    assert!(log.contains("No CA certificates"), "{log}");
 }
