@@ -18,7 +18,7 @@ pub fn documented_steps(heading: &str) -> Vec<(String, String)> {
     let (mut steps, mut subject) = (Vec::new(), "");
     for line in section.split("```").nth(1).expect("a block of commands").lines() {
         subject = line
-            .split_once("  each ")
+            .split_once("# each ")
             .map_or(subject, |(_, rest)| rest.split([';', ',']).next().unwrap_or(rest));
         let name = line.split(' ').skip(1).take_while(|word| word.starts_with(char::is_lowercase));
         steps.extend((!subject.is_empty()).then(|| (Vec::from_iter(name).join(" "), subject.to_owned())));
