@@ -289,9 +289,25 @@ impl Acl {
     /// Returns this ACL after an ownership change: `new` replaces `old` as both grantee and grantor.
     pub fn with_owner(&self, old: Oid, new: Oid) -> Acl {
         let moved = |role| if role == old { new } else { role };
+        self.with_roles(|item| (moved(item.grantee), moved(item.grantor)))
+    }
+
+    /// Returns this ACL of a column, with `owner` in the place of each grantor that has no grant option for its entry,
+    /// here or in the table's ACL.
+    pub fn with_valid_grantors(&self, of_table: Option<&Acl>, owner: Oid) -> Acl {
+        self.with_roles(|item| {
+            let all = self.0.iter().chain(of_table.into_iter().flat_map(|acl| acl.0.iter()));
+            let held = all.filter(|held| held.grantee == item.grantor);
+            let options = held.fold(Privileges::NONE, |options, held| options.union(held.grant_options));
+            (item.grantee, if options.contains(item.privileges) { item.grantor } else { owner })
+        })
+    }
+
+    /// Gives each entry a new grantee and grantor, and merges the entries that then have the same.
+    fn with_roles(&self, grantee_and_grantor: impl Fn(&AclItem) -> (Oid, Oid)) -> Acl {
         let mut items: Vec<AclItem> = Vec::with_capacity(self.0.len());
         for item in self.0.iter() {
-            let (grantee, grantor) = (moved(item.grantee), moved(item.grantor));
+            let (grantee, grantor) = grantee_and_grantor(item);
             match items.iter_mut().find(|known| (known.grantee, known.grantor) == (grantee, grantor)) {
                 Some(known) => {
                     known.privileges = known.privileges.union(item.privileges);
@@ -353,6 +369,15 @@ mod tests {
         let acl = Acl(["=r/10", "11=w/10", "12=d/10"].map(|t| AclItem::from_stored(t).unwrap()).into());
         assert_eq!(acl.effective_privileges(|_| false), Privileges::SELECT);
         assert_eq!(acl.effective_privileges(|role| role == 12), Privileges::SELECT.union(Privileges::DELETE));
+    }
+
+    #[test]
+    fn the_owner_replaces_only_grantors_without_a_grant_option() {
+        let acl =
+            |items: &[&str]| Acl(items.iter().map(|item| AclItem::from_stored(item).unwrap()).collect());
+        let column = acl(&["12=r*/11", "12=w/10", "13=r/12", "14=w/15", "11=a/11"]);
+        let mended = column.with_valid_grantors(Some(&acl(&["15=w*/10"])), 10);
+        assert_eq!(mended.0, acl(&["12=r*w/10", "13=r/12", "14=w/15", "11=a/10"]).0);
     }
 
     #[test]

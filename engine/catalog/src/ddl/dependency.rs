@@ -228,6 +228,12 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn change_owner_dependency(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
         self.delete_shared_dependencies(object, Some(DEPTYPE_OWNER))?;
+        // An owner's own privileges are not recorded.
+        for (id, row) in self.find_shared_dependencies(object)? {
+            if (row.deptype, row.objsubid, row.refobjid) == (DEPTYPE_ACL, object.sub_id, owner) {
+                self.remove(id, &row)?;
+            }
+        }
         self.record_owner(object, owner)
     }
 
@@ -315,14 +321,18 @@ impl Ddl<'_> {
         object: ObjectAddress,
         deptype: Option<char>,
     ) -> PgResult<()> {
-        let mut key = vec![Datum::Oid(self.object_database(object))];
-        key.extend(object_key(object));
-        for (id, row) in self.find::<PgShdepend>(index::SHDEPEND_DEPENDER, &key)? {
+        for (id, row) in self.find_shared_dependencies(object)? {
             if deptype.is_none_or(|deptype| (deptype, object.sub_id) == (row.deptype, row.objsubid)) {
                 self.remove(id, &row)?;
             }
         }
         Ok(())
+    }
+
+    fn find_shared_dependencies(&self, object: ObjectAddress) -> PgResult<Vec<(crate::RowId, PgShdepend)>> {
+        let mut key = vec![Datum::Oid(self.object_database(object))];
+        key.extend(object_key(object));
+        self.find(index::SHDEPEND_DEPENDER, &key)
     }
 
     /// Returns the `pg_shdepend.dbid` for an object: the current database, or 0 for a shared object.

@@ -5,7 +5,7 @@ use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::acl::{Acl, AclObjectKind};
 use crate::index_oids as index;
 use crate::relation::{Relation, has_storage};
-use crate::rows::{PgClass, PgInherits, PgType};
+use crate::rows::{PgAttribute, PgClass, PgInherits, PgType};
 use crate::{RelKind, RelPersistence};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult, code};
@@ -263,7 +263,8 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Changes the owner of a relation, and of its row type, indexes and TOAST table.
+    /// Changes the owner of a relation, and of its row type, indexes and TOAST table. The new owner replaces the old one
+    /// in the ACLs of the relation and its columns.
     ///
     /// # Errors
     /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
@@ -282,6 +283,11 @@ impl Ddl<'_> {
             self.change_owner_dependency(address, owner)?;
             if let Some(acl) = &acl {
                 self.record_acl_roles(address, owner, &acl_roles(acl))?;
+            }
+        }
+        for (_, column) in self.find::<PgAttribute>(index::ATTRIBUTE_ATTNUM, &[Datum::Oid(oid)])? {
+            if let Some(acl) = column.attacl {
+                self.set_column_acl(oid, column.attnum, Some(acl.with_owner(old.relowner, owner)))?;
             }
         }
         if old.reltoastrelid != 0 {

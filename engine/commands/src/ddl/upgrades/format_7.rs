@@ -27,6 +27,7 @@ pub(super) fn migrate_definitions(tx: Transaction<'_>) -> PgResult<()> {
         cast_values_of_enum_domains,
         collate_values_of_domains,
         reset_storage_of_plain_types,
+        replace_former_owners_as_grantors,
         migrate_settings,
     ] {
         step(&StatementScope::current(tx)?)?;
@@ -168,6 +169,24 @@ fn reset_storage_of_plain_types(scope: &StatementScope<'_>) -> PgResult<()> {
                 row.attstorage = 'p';
                 row.attcompression = '\0';
             })?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes a table's owner the grantor of the column privileges that a former owner granted. ALTER TABLE OWNER left them
+/// as they were, so that nobody could revoke or restore them.
+fn replace_former_owners_as_grantors(scope: &StatementScope<'_>) -> PgResult<()> {
+    for row in scope.catalog().scan::<PgAttribute>()? {
+        let Some(acl) = &row.attacl else { continue };
+        let table = scope.relation(row.attrelid)?;
+        let valid = acl.with_valid_grantors(table.class.relacl.as_ref(), table.class.relowner);
+        if valid.0 != acl.0 {
+            Ddl::new(scope.store(), &scope.search_path).set_column_acl(
+                row.attrelid,
+                row.attnum,
+                Some(valid),
+            )?;
         }
     }
     Ok(())
