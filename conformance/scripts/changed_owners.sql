@@ -13,6 +13,7 @@ TABLE acls;
 REASSIGN OWNED BY second TO first;
 TABLE acls;
 DROP ROLE second;
+SELECT pg_describe_object('pg_class'::regclass, 't'::regclass, -1);
 REVOKE ALL ON t, v FROM clerk;
 SELECT has_column_privilege('clerk', 't', 'a', 'SELECT'), has_column_privilege('clerk', 'v', 'b', 'UPDATE');
 -- A role that had privileges, and then owned the object for a while, can be dropped.

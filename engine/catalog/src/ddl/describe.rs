@@ -89,7 +89,11 @@ impl CatalogView<'_> {
         Ok(match object.class {
             class::RELATION if object.sub_id != 0 => {
                 let relation = self.required_relation(oid)?;
-                let column = relation.attributes.get(object.sub_id as usize - 1);
+                let system = if object.sub_id < 0 { self.system_columns(oid)? } else { Vec::new() };
+                let column = system
+                    .iter()
+                    .chain(&relation.attributes)
+                    .find(|row| i32::from(row.attnum) == object.sub_id);
                 let column = column.ok_or_else(|| lookup_failed_error("attribute", oid))?;
                 format!("column {} of {}", column.attname, self.describe_relation(oid, path)?)
             }

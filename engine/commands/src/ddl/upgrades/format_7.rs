@@ -1,5 +1,5 @@
 //! Migrates the definitions that releases up to 0.6.0 accepted although PostgreSQL rejects them, where that changes no
-//! row and no result. [`super::unrestorable`] lists the others.
+//! row and no result. [`super::unrestorable`] lists the others. Also mends the grantors of column privileges.
 
 use crate::unknown_settings::REMOVED_STRICT_SETTING;
 use redoubt_analyze::query::{Expr, Var};
