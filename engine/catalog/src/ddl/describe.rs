@@ -79,6 +79,17 @@ impl Ddl<'_> {
 }
 
 impl CatalogView<'_> {
+    /// Returns the name of a column, which may be a system column.
+    pub(super) fn column_name_by_number(
+        &self,
+        relation: &crate::Relation,
+        number: i32,
+    ) -> PgResult<Option<String>> {
+        let system = if number < 0 { self.system_columns(relation.oid)? } else { Vec::new() };
+        let column = system.iter().chain(&relation.attributes).find(|row| i32::from(row.attnum) == number);
+        Ok(column.map(|row| row.attname.to_string()))
+    }
+
     /// Returns a human-readable description of the object: `table s.t`, `column a of table t`, `function f(integer)`.
     /// Names are schema-qualified unless they are visible in the search path `path`.
     ///
@@ -89,13 +100,9 @@ impl CatalogView<'_> {
         Ok(match object.class {
             class::RELATION if object.sub_id != 0 => {
                 let relation = self.required_relation(oid)?;
-                let system = if object.sub_id < 0 { self.system_columns(oid)? } else { Vec::new() };
-                let column = system
-                    .iter()
-                    .chain(&relation.attributes)
-                    .find(|row| i32::from(row.attnum) == object.sub_id);
-                let column = column.ok_or_else(|| lookup_failed_error("attribute", oid))?;
-                format!("column {} of {}", column.attname, self.describe_relation(oid, path)?)
+                let name = self.column_name_by_number(&relation, object.sub_id)?;
+                let name = name.ok_or_else(|| lookup_failed_error("attribute", oid))?;
+                format!("column {name} of {}", self.describe_relation(oid, path)?)
             }
             class::RELATION => self.describe_relation(oid, path)?,
             class::TYPE => format!("type {}", self.format_type(oid, None, path)?),

@@ -202,11 +202,10 @@ impl CatalogView<'_> {
         let mut identity =
             ObjectIdentity { kind, ..self.identity_in_schema(relation.namespace, &relation.name)? };
         if object.sub_id != 0 {
-            let column = relation.attributes.iter().find(|row| i32::from(row.attnum) == object.sub_id);
-            let Some(column) = column else { return Ok(None) };
+            let Some(name) = self.column_name_by_number(&relation, object.sub_id)? else { return Ok(None) };
             identity.kind += " column";
-            identity.text += &format!(".{}", quote_identifier(&column.attname));
-            identity.object_names.push(column.attname.to_string());
+            identity.text += &format!(".{}", quote_identifier(&name));
+            identity.object_names.push(name);
         }
         Ok(Some(identity))
     }
