@@ -50,6 +50,11 @@ const FILL_SQL: &str = "DO $$ DECLARE word text; BEGIN
     FOREACH word IN ARRAY string_to_array('_z,_a,a,ab,1-1,11,Z,é,de Wit,Dean', ',') LOOP
         BEGIN INSERT INTO t# (w, j) VALUES (word, to_jsonb(word)); EXCEPTION WHEN OTHERS THEN END;
     END LOOP; END $$";
+/// `pg_dump` repeats each grant as its grantor. PostgreSQL refuses that too, if the grantor has since lost the use of the
+/// schema. The owner's grants are not affected.
+const RESTORE_USAGE_OF_GRANTORS_SQL: &str = "SELECT format('GRANT USAGE ON SCHEMA public TO %s', grantor::regrole)
+    FROM pg_class c JOIN pg_attribute ON attrelid = c.oid, unnest(relacl || attacl) item, aclexplode(ARRAY[item])
+    WHERE relname = 'first' AND grantor <> relowner GROUP BY grantor \\gexec\n";
 const VERSIONS: &str = "{glibc-2.28|glibc-2.26|icu4x-2.4}";
 
 /// Restores Redoubt's dump into a new cluster, if this run checks dumps. `case` describes the statements that built
@@ -112,6 +117,7 @@ fn random_script(rng: &mut SeededRng, is_portable: bool) -> String {
         script += &rng.pick(steps).replace("<fill>", FILL_SQL).replace('#', &step.to_string());
         script += ";\n";
     }
+    script += RESTORE_USAGE_OF_GRANTORS_SQL;
     let role = format!("{{{}}}", ROLES.replace(", ", "|"));
     rng.expand_alternatives(
         &script.replace("<collate>", collate).replace("<role>", &role).replace("<version>", VERSIONS),

@@ -3,7 +3,7 @@ SET search_path = pg_catalog;
 SET jit = off;
 SET TimeZone = 'UTC';
 SELECT array_agg(oid) AS schemas FROM pg_namespace WHERE nspname !~ '^(pg_|information_schema$)' \gset
-SELECT array_agg(oid) AS roles FROM pg_roles WHERE rolname !~ '^(pg|rds)_' \gset
+SELECT array_agg(oid) AS roles FROM pg_roles WHERE rolname !~ '^(pg|rds)_' AND rolname = ANY (:'role_names') \gset
 \set words '''{_z,a,1-1,11,_a,ab,Z,é,de Wit,Dean}'''
 
 -- A restore may change the order of a child's columns, and the partition of a row that is hashed by an OID.

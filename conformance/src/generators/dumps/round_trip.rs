@@ -11,6 +11,7 @@ const DUMP_OPTIONS: [&str; 2] = ["--no-subscriptions", "--lock-wait-timeout=30s"
 const NEW_CLUSTER_SETTINGS: [&str; 4] =
     ["-cshared_buffers=64MB", "-credoubt.shards=1", "-cwal_level=logical", "--copies=1"];
 const DATABASES_SQL: &str = "SELECT datname FROM pg_database WHERE NOT datistemplate";
+const ROLES_SQL: &str = "SELECT array_agg(rolname) FROM pg_roles";
 const MAX_SHOWN_LINES: usize = 6;
 
 /// A database of a running server.
@@ -53,21 +54,21 @@ impl Database<'_> {
         let restored = Database { port: server.port, name: "postgres", ..self };
         let mut problems = restored.run_script(&dump)?.1;
         for name in self.run_script(DATABASES_SQL)?.0.lines() {
-            problems.extend(Database { name, ..self }.differences_from(Database { name, ..restored })?);
+            problems.extend(Database { name, ..self }.differences_from(Database { name, ..restored }, None)?);
         }
         drop(server);
         std::fs::remove_dir_all(home).map_err(|error| error.to_string())?;
         Ok(comparison(problems))
     }
 
-    /// Restores this database's dump into a new database of the server on `port`, which must have its roles, and
-    /// compares the two.
+    /// Restores this database's dump into a new database of the server on `port`, which must have the roles that the
+    /// dump names. Compares the two databases, as that server's roles see them.
     pub(super) fn restore_database(self, port: u16) -> Result<Comparison, String> {
         let server = Database { port, name: "template1", ..self };
         let restored = Database { name: "restored", ..server };
         let mut problems = server.run_script("CREATE DATABASE restored TEMPLATE template0")?.1;
         problems.extend(restored.run_script(&self.dump("pg_dump", &[self.name])?)?.1);
-        problems.extend(self.differences_from(restored)?);
+        problems.extend(self.differences_from(restored, Some(server.run_script(ROLES_SQL)?.0.trim()))?);
         problems.extend(server.run_script("DROP DATABASE restored WITH (FORCE)")?.1);
         Ok(comparison(problems))
     }
@@ -81,17 +82,20 @@ impl Database<'_> {
         Ok(String::from_utf8_lossy(&output.stdout).into())
     }
 
-    fn differences_from(self, restored: Database<'_>) -> Result<Vec<String>, String> {
-        let before = self.describe()?;
-        let after = restored.describe()?;
+    /// `roles` is an array of the roles to compare. By default, those are all roles.
+    fn differences_from(self, restored: Database<'_>, roles: Option<&str>) -> Result<Vec<String>, String> {
+        let before = self.describe(roles)?;
+        let after = restored.describe(roles)?;
         let lost = before.difference(&after).map(|line| format!("{} had: {line}", self.name));
         Ok(lost
             .chain(after.difference(&before).map(|line| format!("{} now has: {line}", self.name)))
             .collect())
     }
 
-    fn describe(self) -> Result<BTreeSet<String>, String> {
-        match self.run_script(include_str!("describe.sql"))? {
+    fn describe(self, roles: Option<&str>) -> Result<BTreeSet<String>, String> {
+        let roles = roles.map_or(ROLES_SQL.into(), |roles| format!("SELECT $roles${roles}$roles$"));
+        let script = format!("SELECT ({roles}) AS role_names \\gset\n{}", include_str!("describe.sql"));
+        match self.run_script(&script)? {
             (lines, errors) if errors.is_empty() => Ok(lines.lines().map(String::from).collect()),
             (_, errors) => Err(format!("{} cannot be described: {}", self.name, errors.join("\n"))),
         }
