@@ -1,7 +1,7 @@
 //! Client test for sqlx: a pool, arrays, transactions, notifications, and the query descriptions that its macros need.
 
-use sqlx::Executor;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPool};
+use sqlx::{Executor, SqlSafeStr};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> sqlx::Result<()> {
@@ -15,7 +15,7 @@ async fn main() -> sqlx::Result<()> {
 
     // sqlx reads the nullability of columns from the catalogs. For outer joins, see the README.
     let join = "SELECT a.id, a.name, b.id FROM item a JOIN item b ON b.id = a.parent";
-    assert_eq!(db.describe(join).await?.nullable, [Some(false), Some(true), Some(false)]);
+    assert_eq!(db.describe(join.into_sql_str()).await?.nullable, [Some(false), Some(true), Some(false)]);
 
     let mut listener = PgListener::connect_with(&db).await?;
     listener.listen("news").await?;
