@@ -30,6 +30,7 @@ use crate::recovery_decision::{
 };
 use crate::rejection::RejectReason;
 use crate::writer::{InitialGroupState, WriterStart};
+pub(crate) use confirmation::is_confirmation_request;
 use copy_pacing::CopyPacer;
 
 /// The phase of a recovery.
@@ -77,6 +78,8 @@ struct GroupRecoveryProgress {
     segments: Vec<SegmentProgress>,
     /// The ID of the requests to confirm the reports, once one has been sent.
     confirmation_request: Option<RequestId>,
+    /// The SCL on which early reads were decided, unless all segments had reported by then.
+    early_scl: Option<Lsn>,
 }
 
 /// The state machine that recovers and opens a volume for a new writer.
@@ -98,6 +101,8 @@ pub struct RecoveryCore {
     is_truncation_write_deferred: bool,
     next_request: u64,
     tick_count: usize,
+    /// For how many ticks a write quorum has been unable to confirm the decision of the early reads.
+    unconfirmed_ticks: usize,
     outputs: VecDeque<(Address, Message)>,
     bugs: BugInjection,
 }
@@ -124,6 +129,7 @@ impl RecoveryCore {
             segments: membership.members().iter().map(|m| SegmentProgress::new(m.segment)).collect(),
             reports: GroupSealReports { membership, reports: Vec::new() },
             confirmation_request: None,
+            early_scl: None,
         });
         RecoveryCore {
             epoch,
@@ -140,6 +146,7 @@ impl RecoveryCore {
             is_truncation_write_deferred: false,
             next_request: 1,
             tick_count: 0,
+            unconfirmed_ticks: 0,
             outputs: VecDeque::new(),
             bugs: BugInjection::default(),
         }
@@ -186,7 +193,7 @@ impl RecoveryCore {
         for candidate in self.groups.iter_mut().flat_map(|g| &mut g.segments) {
             candidate.copy_pacer.on_tick();
         }
-        (0..self.groups.len() as u32).for_each(|pg| self.request_confirmations(PgId::new(pg)));
+        self.tick_confirmations();
         self.send_pending_requests();
     }
 
@@ -277,9 +284,7 @@ impl RecoveryCore {
         candidate.scl = base.and_then(|base| reported_scl_after_truncation(report, &base));
         group.reports.reports.retain(|earlier| earlier.from != report.from);
         group.reports.reports.push(report.clone());
-        if group.confirmation_request.is_none() {
-            self.request_confirmations(report.from.pg);
-        }
+        self.request_confirmations(report.from.pg);
         if report.from.pg == PgId::new(0) {
             self.check_for_unknown_groups();
         }
@@ -299,7 +304,7 @@ impl RecoveryCore {
     /// Tries to decide where the volume's log ends. Returns whether the states that the segments have reported were
     /// enough to decide.
     fn try_decide_recovered_state(&mut self, promises: RequiredSealQuorum) -> bool {
-        if !self.are_reports_confirmed() {
+        if !self.may_decide_on_reports() {
             return false;
         }
         let reports: Vec<GroupSealReports> = self.groups.iter().map(|g| g.reports.clone()).collect();

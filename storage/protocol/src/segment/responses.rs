@@ -2,6 +2,7 @@
 //! those LSNs.
 
 use super::*;
+use crate::volume_recovery::is_confirmation_request;
 
 impl SegmentCore {
     /// Returns the next action for the code that runs this state machine to perform.
@@ -67,7 +68,8 @@ impl SegmentCore {
 
     pub(super) fn send_status(&mut self, to: SenderId, request: RequestId) {
         let mut status = self.status(request);
-        status.is_undamaged &= !self.is_full_segment_without_pages();
+        // A recovery compares the status with a seal report, which speaks only of records.
+        status.is_undamaged &= !self.is_full_segment_without_pages() || is_confirmation_request(request);
         self.send(to, Message::Status(status));
     }
 

@@ -148,6 +148,8 @@ fn a_recovery_confirms_its_reports_again_under_a_newer_membership() {
     };
     let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&old)]);
     (1..=2).for_each(|segment| recovery.on_message(&report(segment, &old, true)));
+    recovery.set_paused(true);
+    recovery.on_tick();
     confirm(&mut recovery, &[1, 2]);
     assert!(recovery.adopt_membership(PgId::new(0), Arc::clone(&new)));
     recovery.on_message(&report(4, &new, true));
@@ -157,5 +159,77 @@ fn a_recovery_confirms_its_reports_again_under_a_newer_membership() {
         confirm(&mut recovery, &[segment]);
         recovery.on_tick();
         assert_eq!(recovery.decision().is_some(), is_decided, "{segment}");
+    }
+}
+
+/// Answers the recovery's confirmations. `state` gives a segment's promise and SCL, unless it is silent.
+fn confirm_with(recovery: &mut RecoveryCore, state: impl Fn(u64) -> Option<(u64, u64)>) {
+    for sent in sent_messages(recovery) {
+        if let Message::StatusRequest(StatusRequest { to, request }) = sent
+            && let Some((promise, scl)) = state(to.segment.get())
+        {
+            let status =
+                Status { request, volume_epoch: epoch(promise), ..status(to.segment.get(), scl, 3, 1) };
+            recovery.on_message(&Message::Status(status));
+        }
+    }
+}
+
+#[test]
+fn a_recovery_with_four_of_six_reports_checks_that_they_still_hold() {
+    let membership = six_members(1);
+    // Each case has the state of the first two segments, which form a write quorum with the two silent ones.
+    for (first_two, expected) in [
+        (Some((4, 5)), RecoveryState::Truncating),
+        (None, RecoveryState::Sealing),
+        (Some((3, 6)), RecoveryState::Fenced(epoch(4))),
+        (Some((4, 6)), RecoveryState::Fenced(epoch(4))),
+    ] {
+        let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+        (1..=4).for_each(|segment| recovery.on_message(&report(segment, &membership, true)));
+        recovery.on_tick();
+        confirm_with(&mut recovery, |segment| if segment <= 2 { first_two } else { Some((4, 5)) });
+        assert_eq!(*recovery.state(), expected, "{first_two:?}");
+    }
+}
+
+#[test]
+fn a_recovery_that_hears_from_every_segment_confirms_nothing() {
+    let membership = six_members(1);
+    let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+    (1..=6).for_each(|segment| recovery.on_message(&report(segment, &membership, true)));
+    assert_eq!(*recovery.state(), RecoveryState::Truncating);
+    assert!(!sent_messages(&mut recovery).iter().any(|sent| matches!(sent, Message::StatusRequest(_))));
+}
+
+#[test]
+fn early_reads_truncate_no_record_that_a_lost_promise_let_the_old_writer_commit() {
+    let membership = six_members(1);
+    // Each case has the SCL of the three late segments, and the state of the first one, which forms a write quorum with them.
+    for (late_scl, first, expected) in [
+        (6, Some((4, 5)), RecoveryState::Truncating),
+        (6, Some((3, 6)), RecoveryState::Fenced(epoch(4))),
+        (6, None, RecoveryState::Fenced(epoch(4))),
+        (5, None, RecoveryState::Truncating),
+    ] {
+        let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+        recovery.request_early_reads();
+        (1..=3).for_each(|segment| recovery.on_message(&report(segment, &membership, true)));
+        recovery.on_tick();
+        assert_eq!(recovery.decision().map(|decision| decision.vdl), Some(lsn(5)));
+        for segment in 4..=6 {
+            let Message::SealReport(mut late) = report(segment, &membership, true) else { unreachable!() };
+            (late.scl, late.chain_base_lsn) = (lsn(late_scl), lsn(late_scl));
+            recovery.on_message(&Message::SealReport(late));
+        }
+        for _ in 0..30 {
+            confirm_with(&mut recovery, |segment| match segment {
+                1 => first,
+                2 | 3 => Some((4, 5)),
+                _ => Some((4, late_scl)),
+            });
+            recovery.on_tick();
+        }
+        assert_eq!(*recovery.state(), expected, "{late_scl}, {first:?}");
     }
 }

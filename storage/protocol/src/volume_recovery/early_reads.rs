@@ -55,5 +55,8 @@ impl RecoveryCore {
         }
         self.is_serving_early_reads =
             self.is_sealed || self.try_decide_recovered_state(RequiredSealQuorum::ReadQuorum);
+        if self.is_serving_early_reads {
+            self.note_early_decision();
+        }
     }
 }

@@ -15,7 +15,9 @@ impl RecoveryCore {
         let has_news = core::mem::take(&mut self.has_progressed);
         match self.state {
             _ if !has_news => {}
-            RecoveryState::Sealing if self.have_all_segments_reported() => self.try_decide(),
+            RecoveryState::Sealing if self.have_all_segments_reported() || self.is_confirming() => {
+                self.try_decide()
+            }
             RecoveryState::Copying => self.continue_copying(),
             RecoveryState::Truncating => self.open_if_history_durable(),
             _ => {}

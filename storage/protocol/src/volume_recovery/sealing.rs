@@ -86,7 +86,8 @@ impl RecoveryCore {
                 Some((pg, _)) => self.state = RecoveryState::Undecidable(DecisionError::NewerMembership(pg)),
                 None if self.is_paused
                     || !self.has_all_groups()
-                    || self.groups_without_quorum().next().is_some() => {}
+                    || self.groups_without_quorum().next().is_some()
+                    || !self.are_reports_confirmed() => {}
                 // Decide again from write quorums, which include any record that an earlier recovery has served to
                 // reads (README, rule 28).
                 None => {
