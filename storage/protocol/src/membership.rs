@@ -2,7 +2,7 @@
 //! and coordinates each change among the nodes, the metadata store, and the writer or volume recovery.
 //!
 //! A group with a write quorum changes by *replacement* (`replacement.rs`), and one without by *repair* (`repair.rs`).
-//! The driver forwards the segments' messages, calls `tick_recovery` or `advance_membership_changes` periodically, and
+//! The driver forwards the segments' messages, calls `assist_stalled_recovery` or `advance_membership_changes` periodically, and
 //! executes what `poll_output` and `poll_request` return.
 
 mod metadata_requests;

@@ -47,7 +47,7 @@ pub enum RecoveryState {
     Open,
     /// Another recovery has a newer epoch, or may have the same one.
     Fenced(VolumeEpoch),
-    /// The states that the segments reported do not determine where the log ends. `MembershipCore::tick_recovery`
+    /// The states that the segments reported do not determine where the log ends. `MembershipCore::assist_stalled_recovery`
     /// resolves the `NewerMembership` case.
     Undecidable(DecisionError),
 }

@@ -12,7 +12,7 @@ use crate::geometry::{GroupMember, Membership};
 use crate::history::TruncationHistory;
 use crate::ids::SegmentId;
 use crate::message::*;
-use crate::segment::{SegmentCore, SuspectedLoss};
+use crate::segment::{SegmentCore, SegmentOutput, SuspectedLoss};
 use crate::volume_recovery::{RecoveryCore, RecoveryState};
 
 /// A segment that has the records up to 5 under epoch 3, and may have acknowledged more.
@@ -231,5 +231,28 @@ fn early_reads_truncate_no_record_that_a_lost_promise_let_the_old_writer_commit(
             recovery.on_tick();
         }
         assert_eq!(*recovery.state(), expected, "{late_scl}, {first:?}");
+    }
+}
+
+#[test]
+fn a_full_segment_without_pages_confirms_its_report() {
+    let membership = six_members(1);
+    let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+    (1..=4).for_each(|segment| recovery.on_message(&report(segment, &membership, true)));
+    recovery.on_tick();
+    let mut core = segment();
+    core.set_log_only(true);
+    assert!(core.is_full_segment_without_pages());
+    let confirmation = sent_messages(&mut recovery).into_iter().find_map(|sent| match sent {
+        Message::StatusRequest(StatusRequest { request, .. }) => Some(request),
+        _ => None,
+    });
+    for (request, is_undamaged) in [(REQUEST, false), (confirmation.expect("the recovery asks"), true)] {
+        core.on_message(WRITER, Message::StatusRequest(StatusRequest { to: address(), request }));
+        let status = core::iter::from_fn(|| core.poll_output()).find_map(|output| match output {
+            SegmentOutput::Send { message: Message::Status(status), .. } => Some(status),
+            _ => None,
+        });
+        assert_eq!(status.map(|status| status.is_undamaged), Some(is_undamaged));
     }
 }
