@@ -161,6 +161,19 @@ await page.getByLabel('New directory').fill(`${WORK}/clone`);
 await confirm('is ready');
 assert(existsSync(`${WORK}/clone/postgresql.conf`));
 
+await open('Branches');
+await press('Create branch');
+await page.getByLabel('Name').fill('pr-42');
+await page.getByLabel('Init script').fill('CREATE TABLE made_by_init ()');
+await confirm('Connect as postgres@pr-42');
+await see('init script', '.chip');
+await picture('branches');
+await press('Reset', row('pr-42'));
+await confirm('is reset');
+await press('Drop', row('pr-42'));
+await confirm('is dropped');
+await see('There are none.');
+
 await open('Cluster');
 await press('Fail over');
 await confirm('The answer was lost', 'warn');

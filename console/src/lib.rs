@@ -4,6 +4,7 @@
 //! Each request runs in a new session of the logged-in role, so SQL privileges decide what it may see and do. The login
 //! token is sent in a header, not a cookie, because browsers send cookies to every port of a host.
 
+mod branches;
 mod format;
 mod guard;
 pub mod history;
@@ -39,6 +40,7 @@ const STATIC_FILES: &[(&str, &str, &str)] = &[
     ("/elements.js", "text/javascript", include_str!("../web/elements.js")),
     ("/view.js", "text/javascript", include_str!("../web/view.js")),
     ("/backups.js", "text/javascript", include_str!("../web/backups.js")),
+    ("/branches.js", "text/javascript", include_str!("../web/branches.js")),
     ("/units.js", "text/javascript", include_str!("../web/units.js")),
     ("/charts.js", "text/javascript", include_str!("../web/charts.js")),
     ("/load.js", "text/javascript", include_str!("../web/load.js")),

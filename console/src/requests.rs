@@ -1,5 +1,6 @@
 //! The console's API requests, and the SQL queries that serve them.
 
+use crate::branches::BranchRequest;
 use crate::history::{Dimension, Period, StatementKey, TopSqlOptions, ViewerPrivileges, now_s};
 use crate::logins::Login;
 use crate::{Console, HttpError, Operation, RequestOutcome};
@@ -125,6 +126,8 @@ pub(crate) enum ApiRequest {
         backend_start: String,
     },
     #[serde(untagged)]
+    Branch(BranchRequest),
+    #[serde(untagged)]
     Operate(Operation),
 }
 
@@ -137,22 +140,7 @@ impl Console {
     ) -> Result<RequestOutcome, HttpError> {
         let session = |database: Option<&str>| self.open_session(visitor, ticket, database);
         let value = match request {
-            ApiRequest::LogIn { user, database, password } => {
-                let direct = self
-                    .host
-                    .log_in(visitor, &user, &database, AuthProof::Password(&password), SESSION_SETTINGS)
-                    .map_err(to_http_error)?;
-                direct.session.log_connection();
-                Ok(self
-                    .logins
-                    .add(Login {
-                        user,
-                        database,
-                        credential: direct.credential,
-                        logged_in_at: Instant::now(),
-                    })
-                    .into())
-            }
+            ApiRequest::LogIn { user, database, password } => self.log_in(visitor, user, database, &password),
             ApiRequest::LogOut => Ok(self.logins.remove(ticket).into()),
             ApiRequest::About => query_session_info(&mut session(None)?),
             ApiRequest::Load { period, by, top } => {
@@ -191,6 +179,9 @@ impl Console {
             ApiRequest::Terminate { pid, backend_start } => {
                 query_json(&mut session(None)?, TERMINATE_SESSION_SQL, &[pid.to_string(), backend_start])
             }
+            ApiRequest::Branch(request) => {
+                session(None)?.run_and_sync(|session| request.run(session)).map_err(to_http_error)
+            }
             ApiRequest::Operate(operation) => {
                 let about = query_session_info(&mut session(None)?)?;
                 let only_reads = matches!(operation, Operation::Status | Operation::Backups);
@@ -206,6 +197,23 @@ impl Console {
             }
         };
         value.map(RequestOutcome::Done)
+    }
+
+    /// Authenticates a user, and returns the ticket of the new login.
+    fn log_in(
+        &self,
+        visitor: &ClientInfo,
+        user: String,
+        database: String,
+        password: &str,
+    ) -> Result<Value, HttpError> {
+        let direct = self
+            .host
+            .log_in(visitor, &user, &database, AuthProof::Password(password), SESSION_SETTINGS)
+            .map_err(to_http_error)?;
+        direct.session.log_connection();
+        let login = Login { user, database, credential: direct.credential, logged_in_at: Instant::now() };
+        Ok(self.logins.add(login).into())
     }
 
     fn open_session(

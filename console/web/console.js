@@ -1,5 +1,6 @@
 // Login, navigation, and the refresh of what is shown. Whatever is not current says so.
 import { backupsPage } from './backups.js';
+import { branchesPage } from './branches.js';
 import { clusterPage, clusterTiles } from './cluster.js';
 import { ask, empty, redraw } from './elements.js';
 import { eventsPage } from './events.js';
@@ -17,6 +18,7 @@ const TILE_LIFETIME_MS = 12_000;
 const READING_MS = 8000;
 const PAGES = {
   '#load': loadPage, '#events': eventsPage, '#sessions': sessionsPage, '#sizes': sizesPage, '#cluster': clusterPage, '#backups': backupsPage,
+  '#branches': branchesPage,
 };
 const OPEN_LIST = CSS.supports('selector(:open)') ? 'select:open' : 'select:focus';
 const byId = id => document.getElementById(id);

@@ -2,7 +2,7 @@
 
 // A writer that hangs never answers, while the same address soon leads to the next one.
 const TIMEOUT_MS = 40_000;
-const MAY_TAKE_LONG = ['failover', 'snapshot', 'clone', 'backups'];
+const MAY_TAKE_LONG = ['failover', 'snapshot', 'clone', 'backups', 'create_branch', 'reset_branch', 'drop_branch'];
 
 export async function ask(question, members = {}) {
   const response = await fetch('/api', {

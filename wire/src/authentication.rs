@@ -1,6 +1,7 @@
 //! Takes an accepted socket to a session: the startup packets, encryption, and authentication.
 
 use crate::auth_gate::{AuthManager, AuthRules};
+use crate::branch_relay::{BranchRelay, accept_private_login};
 use crate::connection::Connection;
 use crate::credentials::{AuthProof, ClientInfo, authorization_error};
 use crate::encode::{put_error_fields, write_message};
@@ -18,6 +19,7 @@ use crate::tls::{HANDSHAKE_RECORD_TYPE, Tls, TlsSocket};
 use bytes::{Buf, BufMut, BytesMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Encoding;
+use redoubt_session::branch_access::{BranchMode, ForwardedSession};
 use redoubt_session::{Instance, LoginSecret, Session, scram};
 use redoubt_version::Behavior;
 use std::sync::Arc;
@@ -39,7 +41,13 @@ const AUTH_REQ_SASL_FIN: i32 = 12;
 struct AuthenticatedClient<S> {
     stream: S,
     input: BytesMut,
-    session: Session,
+    session: ClientSession,
+}
+
+/// Where an authenticated client's statements run.
+enum ClientSession {
+    Here(Box<Session>),
+    OnBranch(Box<BranchRelay>),
 }
 
 /// An authenticated client on either a plain or an encrypted stream.
@@ -82,8 +90,17 @@ pub(crate) async fn serve(
 
 impl<S: Transport> AuthenticatedClient<S> {
     async fn run_connection(self, socket: &Socket, instance: Arc<Instance>, ticket: HandoverHandle) {
-        socket.attach_session(&self.session);
-        let mut connection = Connection::new(self.stream, self.input, self.session, instance, ticket);
+        let session = match self.session {
+            ClientSession::Here(session) => session,
+            ClientSession::OnBranch(relay) => {
+                // The connection cannot move, so a switchover must not wait for it.
+                drop(ticket);
+                socket.apply_keepalives(&instance.settings());
+                return Box::pin(relay.run(self.stream, self.input, socket)).await;
+            }
+        };
+        socket.attach_session(&session);
+        let mut connection = Connection::new(self.stream, self.input, *session, instance, ticket);
         if connection.finish_startup().await {
             connection.run().await;
         }
@@ -151,7 +168,7 @@ impl<'a> LoginContext<'a> {
         input: &mut BytesMut,
         request: PgResult<InitialRequest>,
         mut log: LoginLog<'a>,
-    ) -> Option<Session>
+    ) -> Option<ClientSession>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -160,6 +177,10 @@ impl<'a> LoginContext<'a> {
             Ok(InitialRequest::Cancel { pid, secret }) => {
                 self.instance.cancel(pid, secret);
                 return None;
+            }
+            Ok(InitialRequest::Start(packet)) if BranchMode::current().is_some() => {
+                let login = accept_private_login(stream, input, packet, &self.client_info, self.instance);
+                Box::pin(login).await.map(|session| ClientSession::Here(session.into()))
             }
             Ok(InitialRequest::Start(packet)) => {
                 self.authenticate_and_start(stream, input, packet, &mut log).await
@@ -184,13 +205,15 @@ impl<'a> LoginContext<'a> {
         input: &mut BytesMut,
         mut packet: StartupPacket,
         log: &mut LoginLog<'a>,
-    ) -> PgResult<Session>
+    ) -> PgResult<ClientSession>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         if let Some(answer) = packet.negotiate_version() {
             stream.write_all(&answer).await.map_err(connection_lost)?;
         }
+        // The access rules must see the names that the catalogs are searched for.
+        let destination = self.instance.take_destination(&mut packet.parameters)?;
         let rule = self.matching_rule(&packet, log)?;
         let method = rule.method;
         let user = packet.get("user").unwrap_or_default();
@@ -224,11 +247,16 @@ impl<'a> LoginContext<'a> {
         log.log_success(system_user.as_deref());
         let mut start = self.client_info.session_start_info(packet.parameters, system_user);
         log.connection.continue_in(&mut start);
+        let has_long_secret = packet.minor_version >= LONG_CANCEL_KEY_MINOR_VERSION;
+        if let Some(destination) = destination {
+            let forwarded = ForwardedSession::open(self.instance, start, &destination, has_long_secret)?;
+            return Ok(ClientSession::OnBranch(BranchRelay::new(forwarded).into()));
+        }
         let mut session = Session::start(self.instance, start)?;
-        if packet.minor_version >= LONG_CANCEL_KEY_MINOR_VERSION {
+        if has_long_secret {
             session.use_long_cancel_secret()?;
         }
-        Ok(session)
+        Ok(ClientSession::Here(session.into()))
     }
 
     /// Returns the `pg_hba.conf` rule that matches the connection.
@@ -342,13 +370,22 @@ async fn send_auth_request<S: AsyncWrite + Unpin>(stream: &mut S, request: i32, 
 
 /// Reads the body of the client's next message, which must be a short password or SASL response.
 async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut) -> PgResult<BytesMut> {
+    read_client_message(stream, input, MAX_SASL_MESSAGE_BYTES).await
+}
+
+/// Reads the body of an authentication message that has at most `max_bytes`.
+pub(crate) async fn read_client_message<S: AsyncRead + Unpin>(
+    stream: &mut S,
+    input: &mut BytesMut,
+    max_bytes: usize,
+) -> PgResult<BytesMut> {
     loop {
         if let Some(kind) = input.first().filter(|kind| **kind != b'p') {
             return Err(protocol_violation(&format!("expected SASL response, got message type {kind}")));
         }
         if let Some(&[_, a, b, c, d]) = input.first_chunk::<5>() {
             let length = i32::from_be_bytes([a, b, c, d]);
-            if !(4..=MAX_SASL_MESSAGE_BYTES as i32 + 4).contains(&length) {
+            if !(4..=max_bytes as i32 + 4).contains(&length) {
                 return Err(protocol_violation("invalid message length"));
             }
             let total = length as usize + 1;
@@ -359,7 +396,7 @@ async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMu
             }
         }
         // Read no more than the longest allowed message.
-        let room = (MAX_SASL_MESSAGE_BYTES + 5).saturating_sub(input.len()).max(1);
+        let room = (max_bytes + 5).saturating_sub(input.len()).max(1);
         let mut limited = (&mut *stream).take(room as u64);
         if limited.read_buf(input).await.map_err(connection_lost)? == 0 {
             return Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into()));

@@ -136,6 +136,7 @@ impl ClientInfo {
             encryption: self.encryption.clone(),
             bypasses_login_checks: false,
             ignores_role_setting: false,
+            ignores_stored_settings: false,
             is_background: false,
             slot: redoubt_session::ConnectionSlot::Ordinary,
             logged_pid: None,

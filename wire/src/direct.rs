@@ -9,7 +9,7 @@ use redoubt_page::Lsn;
 use redoubt_session::{Client, CopyReadResult, Format, Instance, OutputColumn, Session};
 use std::sync::Arc;
 
-pub(crate) const MAX_NAME_BYTES: usize = 63;
+const MAX_NAME_BYTES: usize = 63;
 
 /// A callback that receives each row of a statement. An error from it fails the statement.
 pub type RowCallback<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;

@@ -7,6 +7,7 @@ mod admission;
 mod auth_gate;
 mod authentication;
 mod bind;
+mod branch_relay;
 mod certificate;
 mod connection;
 mod credentials;

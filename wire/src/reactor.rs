@@ -195,6 +195,11 @@ impl Reactor {
 }
 
 impl SocketRegistration {
+    /// Returns the reactor that watches the socket.
+    pub(crate) fn reactor(&self) -> &Arc<Reactor> {
+        &self.reactor
+    }
+
     /// Returns ready if there may be data to read. The readable flag is cleared before the read, so that no event
     /// during the read is lost. A caller that may have left data unread must call
     /// [`SocketRegistration::mark_readable`].

@@ -76,6 +76,11 @@ impl Socket {
         })))
     }
 
+    /// Registers a non-blocking Unix-domain socket with this socket's reactor.
+    pub(crate) fn register_sibling(&self, socket: OwnedFd) -> io::Result<Socket> {
+        Socket::new(self.0.registration.reactor(), socket, false)
+    }
+
     /// Returns a duplicate of the descriptor, which keeps the connection open.
     pub(crate) fn duplicate_fd(&self) -> io::Result<OwnedFd> {
         self.0.registration.as_fd().try_clone_to_owned()
@@ -84,9 +89,13 @@ impl Socket {
     /// Sets the session that must end when the client disconnects, and applies its keepalive settings.
     pub(crate) fn attach_session(&self, session: &Session) {
         self.0.session.get_or_init(|| session.handle());
+        self.apply_keepalives(&session.settings());
+    }
+
+    /// Applies the keepalive settings, if this is a TCP socket.
+    pub(crate) fn apply_keepalives(&self, settings: &Settings) {
         if self.0.is_tcp
-            && let Err(error) =
-                KeepaliveSettings::from_settings(&session.settings()).apply(&self.0.registration)
+            && let Err(error) = KeepaliveSettings::from_settings(settings).apply(&self.0.registration)
         {
             tracing::warn!(%error, "could not enable TCP keepalives");
         }

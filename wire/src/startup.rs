@@ -14,7 +14,7 @@ use crate::frame::protocol_violation;
 
 /// The maximum size of a startup packet (PostgreSQL's MAX_STARTUP_PACKET_LENGTH).
 const MAX_STARTUP_PACKET_BYTES: usize = 10_000;
-const CANCEL_REQUEST_CODE: u32 = 80_877_102;
+pub(crate) const CANCEL_REQUEST_CODE: u32 = 80_877_102;
 const SSL_REQUEST_CODE: u32 = 80_877_103;
 const GSS_REQUEST_CODE: u32 = 80_877_104;
 /// The protocol minor version from which a cancel request's secret may be longer than four bytes.
@@ -190,12 +190,7 @@ fn parse_startup(version: u32, mut body: &[u8]) -> PgResult<StartupPacket> {
         if name.is_empty() {
             break;
         }
-        let mut value = take_cstring(&mut body)?;
-        // The access rules must see the names that the catalogs are searched for.
-        if name == "user" || name == "database" {
-            value.truncate(value.floor_char_boundary(crate::direct::MAX_NAME_BYTES));
-        }
-        parameters.push((name, value));
+        parameters.push((name, take_cstring(&mut body)?));
     }
     if !body.is_empty() {
         return Err(protocol_violation("invalid startup packet layout: expected terminator as last byte"));

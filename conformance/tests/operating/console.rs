@@ -1,6 +1,7 @@
 //! Tests the console's access checks and API responses. `make test-console` tests its pages.
 
 mod backups;
+mod branches;
 mod history;
 mod incidents;
 mod pages;

@@ -53,7 +53,7 @@ pub use objects::ObjectDependencies;
 pub use operators::{NewOperator, OperatorKey};
 pub use ranges::NewRange;
 pub use relations::NewRelation;
-pub use roles::{MembershipOption, NewRole};
+pub use roles::{BRANCH_ROLE_OIDS, MembershipOption, NewRole};
 pub use sequences::NewSequence;
 pub use types::{EnumLabelPosition, NewDomain};
 

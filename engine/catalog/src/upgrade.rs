@@ -3,14 +3,14 @@
 //! Missing built-in objects are added, and system views and functions get their current bodies. Nothing is removed, and
 //! anything that users may have changed (privileges, owners, comments, roles, schemas, databases) is preserved.
 
-use crate::ddl::class;
+use crate::ddl::{Ddl, class};
 use crate::initial_data;
 use crate::page_store::PageStore;
-use crate::rows::{CatalogRow, PgClass, PgDatabase, PgExtension, PgNamespace};
+use crate::rows::{CatalogRow, PgAuthid, PgClass, PgDatabase, PgExtension, PgNamespace};
 use crate::storage_numbers::TEMPLATE1;
 use crate::store::{RowId, Store, WriteStore};
 use crate::system::{SystemCatalog, SystemIndex, catalog_by_name};
-use crate::view::Catalog;
+use crate::view::{Catalog, MANAGE_BRANCHES_ROLE, READ_PAST_ROLE};
 use redoubt_access::Engine;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, compare};
@@ -59,7 +59,9 @@ const OBJECT_METADATA_CATALOGS: &[(&str, [&str; 2])] =
 pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
     let (caches, snapshot) = (Catalog::new(), txn.latest_snapshot()?);
     let shared = caches.new_session(TEMPLATE1);
-    let databases = PageStore::new(engine, &caches, &shared, txn, &snapshot).view().scan::<PgDatabase>()?;
+    let shared_store = PageStore::new(engine, &caches, &shared, txn, &snapshot);
+    add_predefined_roles(&shared_store)?;
+    let databases = shared_store.view().scan::<PgDatabase>()?;
     let rows: Vec<_> = COMPARED_CATALOGS
         .iter()
         .map(|(name, _)| initial_data::initial_rows(&catalog_by_name(name).columns))
@@ -79,6 +81,18 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
             rows.iter().try_for_each(|fact| upgrade.sync_initial_row(catalog, followed, fact))?;
         }
         upgrade.add_object_metadata()?;
+    }
+    Ok(())
+}
+
+/// Adds the predefined roles that earlier releases lack. Their names are free, because users cannot take the prefix `pg_`.
+fn add_predefined_roles(store: &PageStore<'_>) -> PgResult<()> {
+    for role in initial_data::typed_rows::<PgAuthid>() {
+        if [MANAGE_BRANCHES_ROLE, READ_PAST_ROLE].contains(&role.oid)
+            && store.view().role_by_oid(role.oid)?.is_none()
+        {
+            Ddl::new(store, &[]).insert(&role)?;
+        }
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ mod types;
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
 pub use class_order::OrderFromBuiltinOperators;
 pub use dependencies::{CatalogDependencies, DependencyRecording};
+pub use privileges::{MANAGE_BRANCHES_ROLE, READ_PAST_ROLE};
 pub use rds_roles::RdsRole;
 pub use types::Type;
 
@@ -282,6 +283,11 @@ impl<'a> CatalogView<'a> {
     /// Returns the OID of the database that these catalogs belong to.
     pub fn database(&self) -> Oid {
         self.session.database
+    }
+
+    /// Returns the LSN of the snapshot under which the catalogs are read.
+    pub fn snapshot_lsn(&self) -> Lsn {
+        self.snapshot_lsn
     }
 
     /// Returns the catalog version. Plans built under equal versions are interchangeable. Returns `None` if this

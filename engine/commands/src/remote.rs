@@ -18,6 +18,7 @@ use pgwire::messages::{Message, simplequery::Query, terminate::Terminate};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{interrupts, memory};
 pub use redoubt_plan::foreign::quote_remote_name;
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 pub(crate) use results::{RemoteServerStatus, StatementOutcome};
@@ -85,6 +86,7 @@ impl RemoteConnection {
         info: &ConnectionInfo,
         parameters: &[(&str, &str)],
     ) -> PgResult<RemoteConnection> {
+        BranchMode::check_outside_access()?;
         RemoteConnection::open(&RemoteConnection::connection_info_with_defaults(tx, info), parameters)
     }
 
@@ -94,6 +96,7 @@ impl RemoteConnection {
         tx: Transaction<'_>,
         info: &ConnectionInfo,
     ) -> PgResult<RemoteConnection> {
+        BranchMode::check_outside_access()?;
         let mut remote = RemoteConnection::connect_and_log_in(
             &RemoteConnection::connection_info_with_defaults(tx, info),
             &[],

@@ -48,6 +48,8 @@ pub(crate) struct Activity {
     pub is_background: bool,
     /// Whether this is a subscription's apply worker.
     pub is_apply_worker: bool,
+    /// Whether this is the parent's record of a client whose session runs on a branch.
+    pub is_forwarded: bool,
     /// Whether this is the console's monitoring session.
     pub is_console_monitor: bool,
     /// The session's `track_activities` setting.
@@ -98,6 +100,7 @@ impl Activity {
             // Sessions of these kinds never move to another instance.
             is_background: _,
             is_apply_worker: _,
+            is_forwarded: _,
             is_console_monitor: _,
             wal_sender_progress: _,
             // These fields only matter during a statement or a transaction.
@@ -182,6 +185,7 @@ impl Default for Activity {
             user: 0,
             is_background: false,
             is_apply_worker: false,
+            is_forwarded: false,
             is_console_monitor: false,
             is_tracked: true,
             wal_sender_progress: None,

@@ -15,6 +15,7 @@ use redoubt_catalog::{CatalogView, RelKind, RelPersistence, Relation, index_oids
 use redoubt_commands::vacuum::AutovacuumWork;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::session_info::SharedState;
 use redoubt_statement::settings::Parameter;
@@ -122,6 +123,7 @@ impl Instance {
         }
         self.spawn_naptime_loop("autovacuum", |instance| {
             if instance.settings().bool(Parameter::Autovacuum)
+                && !BranchMode::is_moment()
                 && let Err(error) = run_launcher_round(instance)
             {
                 redoubt_error::corruption::report_if_corruption(&error, None);

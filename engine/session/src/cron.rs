@@ -11,6 +11,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::CronSchedule;
 use redoubt_functions::timestamp::now_us;
 use redoubt_functions::timezone::Zone;
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::settings::{Parameter, zone_by_name};
 use redoubt_txn::{Interrupt, Xid, XidState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +91,7 @@ impl Instance {
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start_cron(self: &Arc<Self>, ends_pause: bool) -> std::io::Result<()> {
-        if !self.settings().preloads_library("pg_cron") {
+        if !self.settings().preloads_library("pg_cron") || BranchMode::current().is_some() {
             return Ok(());
         }
         let modifying_xids =

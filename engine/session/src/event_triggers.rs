@@ -46,6 +46,9 @@ impl Session {
                 utility.command_tag()
             )));
         }
+        if let Some(notice) = crate::branch_access::role_change_notice(utility) {
+            self.emit_notice(notice);
+        }
         redoubt_commands::ddl::create_missing_rds_roles(self.tx(), utility)?;
         let freeing = frees_space(utility).then(redoubt_buffer::SpaceReclaimGuard::begin);
         let is_watched = !is_non_ddl(utility) || matches!(utility, UtilityStatement::Reindex { .. });

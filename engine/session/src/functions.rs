@@ -17,6 +17,7 @@ mod acl;
 mod activity;
 mod archive;
 mod aurora;
+mod branches;
 mod clock;
 mod column_cache;
 mod commit_timestamps;
@@ -190,6 +191,7 @@ static FUNCTION_TABLES: &[FunctionTable] = &[
     acl::BUILTINS,
     activity::BUILTINS,
     archive::BUILTINS,
+    branches::BUILTINS,
     clock::BUILTINS,
     column_cache::BUILTINS,
     commit_timestamps::BUILTINS,
@@ -238,6 +240,7 @@ static SET_FUNCTION_TABLES: &[SrfTable] = &[
     acl::SET_RETURNING_FUNCTIONS,
     activity::SET_RETURNING_FUNCTIONS,
     aurora::SET_RETURNING_FUNCTIONS,
+    branches::SET_RETURNING_FUNCTIONS,
     column_cache::SET_RETURNING_FUNCTIONS,
     definitions::SET_RETURNING_FUNCTIONS,
     extensions::SET_RETURNING_FUNCTIONS,

@@ -19,6 +19,7 @@ use redoubt_catalog::Catalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Oid, memory};
 use redoubt_page::Lsn;
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::session_info::SharedState;
 use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_txn::{Interrupt, Interrupts};
@@ -166,9 +167,10 @@ impl Instance {
     pub fn new(
         engine: Arc<Engine>,
         catalog: Arc<Catalog>,
-        settings: Settings,
+        mut settings: Settings,
         durability: Box<dyn Durability>,
     ) -> Arc<Instance> {
+        settings.set_internal(Parameter::Branch, BranchMode::branch_name().unwrap_or_default());
         for assignment in settings.ignored_other_version_settings() {
             tracing::warn!("{assignment} is ignored: it belongs to another PostgreSQL version");
         }
@@ -188,7 +190,7 @@ impl Instance {
             session_started: Condvar::new(),
             session_ended: Condvar::new(),
             on_session_end: OnceLock::new(),
-            next_process_id: AtomicU32::new(1),
+            next_process_id: AtomicU32::new(first_process_id()),
             is_stopping: AtomicBool::new(false),
             started_us: redoubt_functions::timestamp::now_us(),
             autovacuum: Arc::default(),
@@ -238,9 +240,10 @@ impl Instance {
     }
 
     /// Returns the current contents of the configuration files. The result is empty for a server without configuration
-    /// files.
+    /// files, and on a branch.
     pub(crate) fn configuration_files(&self) -> ConfigurationFiles {
-        self.read_config_files.lock().as_ref().map_or_else(ConfigurationFiles::default, |read| read())
+        let read = self.read_config_files.lock();
+        read.as_ref().filter(|_| BranchMode::current().is_none()).map_or_else(Default::default, |read| read())
     }
 
     /// Applies reloaded settings, immediately for new sessions and before the next statement for existing ones. Returns
@@ -530,6 +533,13 @@ impl Instance {
         self.session_started.notify_all();
         Ok(SessionRegistration { instance: self.clone(), process_id, secret, handle, activity, waker })
     }
+}
+
+/// Returns where the process IDs start. A branch's sessions keep the IDs that its parent gave them, so its own start
+/// elsewhere.
+fn first_process_id() -> u32 {
+    let [a, b, c, d, ..] = random_key();
+    BranchMode::current().map_or(1, |_| u32::from_le_bytes([a, b, c, d]) % SESSION_PROCESS_ID_LIMIT)
 }
 
 fn random_key() -> [u8; 32] {

@@ -4,7 +4,7 @@ use crate::instance::{Instance, SessionRegistration};
 use crate::login_settings::LoginRoleSettings;
 use crate::session::{ConnectionSlot, SessionStart};
 use redoubt_catalog::acl::{AclObjectKind, Privileges};
-use redoubt_catalog::rows::{PgDatabase, PgDbRoleSetting};
+use redoubt_catalog::rows::{PgAuthid, PgDatabase, PgDbRoleSetting};
 use redoubt_catalog::{CatalogView, PageStore, RdsRole, index_oids as index};
 use redoubt_commands::ddl::database_lock_tag;
 use redoubt_commands::scram::{KEY_BYTES, Verifier};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The OID of `template1`, through which the shared catalogs are read before the session's own database is known.
 const TEMPLATE1_OID: Oid = 1;
-const BOOTSTRAP_SUPERUSER: Oid = 10;
+pub(crate) const BOOTSTRAP_SUPERUSER: Oid = 10;
 
 pub(crate) type BindAccessKeysFn = Box<dyn Fn(&str, Oid) -> Result<(), String> + Send + Sync>;
 
@@ -97,15 +97,7 @@ pub(crate) fn look_up_login(
 ) -> PgResult<LoginInfo> {
     let is_admitted = start.bypasses_login_checks;
     let txn = instance.shared.engine.txns().begin(backend, Isolation::ReadCommitted);
-    let role = with_catalog(instance, &txn, |catalog| catalog.role_by_name(user))?.ok_or_else(|| {
-        fatal_error(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" does not exist"))
-    })?;
-    if !role.rolcanlogin && !is_admitted {
-        return Err(fatal_error(
-            code::INVALID_AUTHORIZATION_SPECIFICATION,
-            format!("role \"{user}\" is not permitted to log in"),
-        ));
-    }
+    let role = with_catalog(instance, &txn, |catalog| role_for_login(catalog, user, is_admitted))?;
     let no_database = || {
         fatal_error(code::UNDEFINED_DATABASE, format!("database \"{database}\" does not exist"))
             .routine("InitPostgres")
@@ -142,8 +134,10 @@ pub(crate) fn look_up_login(
     if last_commit > instance.durable_lsn() {
         backend.depend_on_commit(last_commit);
     }
-    let stored_settings =
-        with_catalog(instance, &txn, |catalog| read_stored_settings(catalog, row.oid, role.oid))?;
+    let stored_settings = match start.ignores_stored_settings {
+        true => Vec::new(),
+        false => with_catalog(instance, &txn, |catalog| read_stored_settings(catalog, row.oid, role.oid))?,
+    };
     let locale = (row.datcollate.to_string(), row.datctype.to_string(), row.collation()?);
     Ok(LoginInfo {
         database: row.oid,
@@ -154,6 +148,19 @@ pub(crate) fn look_up_login(
         locale,
         stored_settings,
     })
+}
+
+/// Looks up the role that logs in. It needs the LOGIN attribute, unless `is_admitted`.
+pub(crate) fn role_for_login(
+    catalog: CatalogView<'_>,
+    user: &str,
+    is_admitted: bool,
+) -> PgResult<Arc<PgAuthid>> {
+    let refusal = |reason: &str| {
+        fatal_error(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" {reason}"))
+    };
+    let role = catalog.role_by_name(user)?.ok_or_else(|| refusal("does not exist"))?;
+    if role.rolcanlogin || is_admitted { Ok(role) } else { Err(refusal("is not permitted to log in")) }
 }
 
 /// Rejects ordinary users when only reserved connection slots remain.

@@ -14,6 +14,7 @@ use redoubt_functions::timestamp;
 use redoubt_page::Lsn;
 use redoubt_sql::tree::Statement;
 use redoubt_statement::block::{BlockState, TransactionBlock};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::client::Client;
 use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::session_info::{EncryptionInfo, SessionAndCurrentUser, SessionInfo};
@@ -44,6 +45,8 @@ pub struct SessionStart {
     pub bypasses_login_checks: bool,
     /// Whether to ignore a `role` setting stored for the user or the database. For internal sessions.
     pub ignores_role_setting: bool,
+    /// Whether to ignore all settings stored for the user or the database. For internal sessions.
+    pub ignores_stored_settings: bool,
     /// Whether this is a background worker's session. It does not count towards any CONNECTION LIMIT, and DROP DATABASE
     /// terminates it.
     pub is_background: bool,
@@ -266,7 +269,7 @@ impl Session {
     }
 
     /// Returns the user and the database that the startup packet names. The database defaults to the user's name.
-    fn requested_user_and_database(start: &SessionStart) -> (Arc<str>, Arc<str>) {
+    pub(crate) fn requested_user_and_database(start: &SessionStart) -> (Arc<str>, Arc<str>) {
         let parameter = |name: &str| {
             start.parameters.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
         };
@@ -449,7 +452,7 @@ impl Session {
             self.seen_reload_count = reloads;
             let settings = self.instance.settings();
             self.settings.apply_reload(&settings);
-            if self.in_recovery() && !settings.bool(Parameter::InHotStandby) {
+            if self.in_recovery() && !settings.bool(Parameter::InHotStandby) && !BranchMode::is_moment() {
                 self.settings.set_internal(Parameter::InHotStandby, "off");
                 if self.txn.get().is_none() {
                     self.tx().reset_read_only_setting();

@@ -7,6 +7,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
 use redoubt_sql::tree::TransactionModes;
 use redoubt_sql::tree::{SetAction, SetStatement};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::settings::{Context, Flag, Parameter, SettingSource};
 use redoubt_version::Behavior;
 
@@ -84,6 +85,7 @@ impl Session {
 
     /// Executes ALTER SYSTEM. The change takes effect when the configuration is reloaded.
     pub(crate) fn alter_system(&self, set: &SetStatement) -> PgResult<()> {
+        BranchMode::forbid("execute ALTER SYSTEM")?;
         self.tx().check_outside_block("ALTER SYSTEM")?;
         if !self.settings.bool(Parameter::AllowAlterSystem) {
             return Err(PgError::new(

@@ -14,6 +14,7 @@ pub(crate) fn apply_startup_settings(
     let mut set =
         |name: &str, value: &str| match roles.store_if_role_setting(name, value, SettingSource::Client) {
             true => Ok(()),
+            false if crate::branch_access::is_destination_option(name) => Ok(()),
             false => settings.set_from_startup_packet(name, value, is_privileged),
         };
     for (name, value) in parameters {
@@ -33,7 +34,7 @@ pub(crate) fn apply_startup_settings(
 }
 
 /// Parses `-c name=value` and `--name=value` options, in which spaces are escaped with a backslash.
-fn split_options(text: &str) -> PgResult<Vec<(String, String)>> {
+pub(crate) fn split_options(text: &str) -> PgResult<Vec<(String, String)>> {
     let invalid = |word: &str| {
         PgError::report(
             Severity::Fatal,

@@ -19,6 +19,7 @@ use redoubt_commands::ddl::subscription;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::types::{INT4, INT8, OID, PG_LSN, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, timestamp};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::env::StatementEnv as Env;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Interrupt;
@@ -136,6 +137,9 @@ impl Instance {
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start_subscriptions(self: &Arc<Self>) -> std::io::Result<()> {
+        if BranchMode::current().is_some() {
+            return Ok(());
+        }
         let (shared, instance) = (self.subscriptions.clone(), Arc::downgrade(self));
         // A prepared transaction may create the first subscription when it commits.
         shared.state.lock().has_had_subscription |=

@@ -6,7 +6,7 @@ use std::path::Path;
 
 impl Console {
     /// Starts a server that archives to `location`, and waits for its first base backup.
-    fn start_archived(dir: &Path, location: &str) -> Console {
+    pub(super) fn start_archived(dir: &Path, location: &str) -> Console {
         let address = format!("127.0.0.1:{}", unused_port());
         let own = format!("-credoubt.console_address={address}");
         let location = format!("-credoubt.archive_location={location}");

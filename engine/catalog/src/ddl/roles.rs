@@ -6,7 +6,12 @@ use crate::rows::{PgAuthMembers, PgAuthid, PgDbRoleSetting, PgShdepend, PgShsecl
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_version::Behavior;
+use std::ops::Range;
 use std::sync::Arc;
+
+/// The OIDs of the roles that are created on a branch. A branch and its parent allocate the same OIDs to different
+/// objects, but must agree on which role an OID means.
+pub const BRANCH_ROLE_OIDS: Range<Oid> = 0x7FFF_0000..0x8000_0000;
 
 /// A role membership option added in PostgreSQL 16. A version 15 cluster has no columns for these options, so they are
 /// stored in a `pg_shseclabel` row, whose object is the member's OID and whose class is the OID of `pg_auth_members`.
@@ -61,9 +66,27 @@ impl Ddl<'_> {
     /// `42710` if a role with that name exists, `42939` if the name is reserved.
     pub fn create_role(&self, new: &NewRole) -> PgResult<Oid> {
         self.check_role_name(&new.row.rolname)?;
-        let oid = self.allocate_oid()?;
-        self.insert(&PgAuthid { oid, ..new.row.clone() })?;
-        Ok(oid)
+        let mut oid = self.allocate_oid()?;
+        while BRANCH_ROLE_OIDS.contains(&oid) {
+            oid = self.allocate_oid()?;
+        }
+        self.insert(&PgAuthid { oid, ..new.row.clone() }).map(|_| oid)
+    }
+
+    /// Like [`Ddl::create_role`], with an OID from [`BRANCH_ROLE_OIDS`].
+    ///
+    /// # Errors
+    /// Also `54000` if all those OIDs are in use.
+    pub fn create_branch_role(&self, new: &NewRole) -> PgResult<Oid> {
+        self.check_role_name(&new.row.rolname)?;
+        for _ in BRANCH_ROLE_OIDS {
+            let oid = BRANCH_ROLE_OIDS.start
+                + self.allocate_oid()? % (BRANCH_ROLE_OIDS.end - BRANCH_ROLE_OIDS.start);
+            if self.catalog_view().role_by_oid(oid)?.is_none() {
+                return self.insert(&PgAuthid { oid, ..new.row.clone() }).map(|_| oid);
+            }
+        }
+        Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "too many roles have been created on this branch"))
     }
 
     fn check_role_name(&self, name: &str) -> PgResult<()> {

@@ -14,6 +14,10 @@ const READ_ALL_DATA_ROLE: Oid = 6181;
 const WRITE_ALL_DATA_ROLE: Oid = 6182;
 /// The OID of the predefined role `pg_maintain`.
 const MAINTAIN_ROLE: Oid = 6337;
+/// The OID of the predefined role `pg_manage_branches`.
+pub const MANAGE_BRANCHES_ROLE: Oid = 8990;
+/// The OID of the predefined role `pg_read_past`.
+pub const READ_PAST_ROLE: Oid = 8991;
 
 impl CatalogView<'_> {
     /// Returns the `pg_attribute` rows of a relation's system columns.

@@ -13,6 +13,7 @@ use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_s3::{Client, Config, Credentials, is_valid_header_value, parse_endpoint};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ impl S3Object {
         keys: [Option<&str>; 3],
         kms_key: Option<&str>,
     ) -> PgResult<S3Object> {
+        BranchMode::check_outside_access()?;
         let bucket = validate_url_part(require_argument(bucket, "bucket")?, "bucket", b"-._")?;
         // Parsing would drop a trailing slash, and the path would then name a different object.
         let path = Some(require_argument(path, "file_path")?)

@@ -12,6 +12,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, RowSource};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DefElem, DefValue, Ident};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
@@ -71,6 +72,7 @@ pub fn read_foreign_table(
             return Err(requires_csv_error(what));
         }
     }
+    BranchMode::check_file_access()?;
     let file = std::fs::File::open(&name)
         .map_err(|error| super::files::could_not_open_error(&name, "reading", &error))?;
     let mut input = Input::new(Source::File(file));

@@ -2,6 +2,7 @@
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::Copy;
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::transaction::Transaction;
 use std::fs::{File, Permissions};
 use std::io;
@@ -55,6 +56,7 @@ fn check_permission(tx: Transaction<'_>, copy: &Copy) -> PgResult<()> {
         let direction = if copy.is_from { "FROM" } else { "TO" };
         return Err(PgError::unsupported(format!("COPY {direction} PROGRAM")));
     }
+    BranchMode::check_file_access()?;
     if tx.session_info.is_superuser() {
         return Ok(());
     }

@@ -58,16 +58,22 @@ fn open_job_session(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, O
 }
 
 pub(crate) fn execute(mut session: Session, command: &str) -> PgResult<String> {
-    let mut answer = LastResultClient(Ok(String::new()));
-    session.handle().run_in_session(|| session.simple_query(command, &mut answer))?;
+    let answer = run_without_client(&mut session, command, "a job");
     match session.transaction_status() {
         b'T' => Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, "the job has left its transaction open")),
-        _ => answer.0,
+        _ => answer,
     }
 }
 
+/// Runs statements, discards their rows, and returns the last command tag. `place` names the caller in errors.
+pub(crate) fn run_without_client(session: &mut Session, sql: &str, place: &'static str) -> PgResult<String> {
+    let mut answer = LastResultClient(Ok(String::new()), place);
+    session.handle().run_in_session(|| session.simple_query(sql, &mut answer))?;
+    answer.0
+}
+
 /// A client that keeps the last command tag or error, and discards rows.
-struct LastResultClient(PgResult<String>);
+struct LastResultClient(PgResult<String>, &'static str);
 
 impl Client for LastResultClient {
     fn command_complete(&mut self, tag: &str) {
@@ -83,7 +89,7 @@ impl Client for LastResultClient {
     }
 
     fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {
-        Err(PgError::unsupported("COPY FROM STDIN in a job"))
+        Err(PgError::unsupported(format!("COPY FROM STDIN in {}", self.1)))
     }
 
     fn read_copy_data(&mut self, _: &mut Vec<u8>) -> PgResult<CopyReadResult> {
@@ -91,7 +97,7 @@ impl Client for LastResultClient {
     }
 
     fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {
-        Err(PgError::unsupported("COPY TO STDOUT in a job"))
+        Err(PgError::unsupported(format!("COPY TO STDOUT in {}", self.1)))
     }
 
     fn row_description(&mut self, _: &[OutputColumn]) -> PgResult<()> {

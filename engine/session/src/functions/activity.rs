@@ -89,6 +89,7 @@ fn signal_backend(instance: &Instance, env: &Env<'_>, pid: i32, interrupt: Inter
     };
     const ROLE_PG_SIGNAL_AUTOVACUUM_WORKER: Oid = 6392;
     if !other.is_background
+        || other.is_forwarded
         || !env.catalog.has_privileges_of(env.session_info.user_oid(), ROLE_PG_SIGNAL_AUTOVACUUM_WORKER)?
     {
         check_may_signal(env, other.user, interrupt)?;
@@ -218,6 +219,8 @@ fn pg_stat_get_activity(
         fields[3] = Datum::text(seen.application_name.as_str());
         fields[17] = Datum::text(if seen.is_apply_worker {
             "logical replication worker"
+        } else if seen.is_forwarded {
+            "branch connection"
         } else if seen.is_background {
             "autovacuum worker"
         } else if seen.wal_sender_progress.is_some() {

@@ -8,6 +8,7 @@ use redoubt_catalog::{CatalogView, PageStore, WriteStore};
 use redoubt_commands::copy::file_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -249,12 +250,14 @@ fn create_from_reader(env: &Env<'_>, function: &str, oid: Oid, mut source: impl 
 }
 
 fn lo_import(env: &Env<'_>, name: &str, oid: Oid) -> PgResult<Datum> {
+    BranchMode::check_file_access()?;
     let file = std::fs::File::open(name)
         .map_err(|error| file_error(&format!("open server file \"{name}\""), &error))?;
     redoubt_buffer::run_blocking(|| create_from_reader(env, "lo_import", oid, file))
 }
 
 fn lo_export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
+    BranchMode::check_file_access()?;
     let mut object = OpenLargeObject::new(env, oid, INV_READ)?;
     env.tx.txn().wait_for_observed_commits()?;
     let failed = |verb, error| file_error(&format!("{verb} server file \"{name}\""), &error);

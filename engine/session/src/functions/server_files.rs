@@ -6,6 +6,7 @@ use redoubt_commands::copy::file_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{CallContext, Datum, Encoding, Oid, Rows, memory};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::env::StatementEnv as Env;
 use redoubt_statement::settings::Parameter;
 use std::fs::{self, File};
@@ -49,6 +50,7 @@ fn log_directory(env: &Env<'_>) -> PathBuf {
 
 /// Resolves a path. Without `pg_read_server_files`, it must be inside the data directory or the log directory.
 fn permitted_path(env: &Env<'_>, name: &str) -> PgResult<PathBuf> {
+    BranchMode::check_file_access()?;
     let (given, data) = (Path::new(name), data_directory(env));
     let path = data.join(given);
     let is_inside = given.components().all(|part| part != Component::ParentDir)
@@ -157,6 +159,7 @@ fn pg_ls_dir(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Row
 
 /// `pg_ls_logdir`. Only this instance's `logging_collector` files are listed.
 fn pg_ls_logdir(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    BranchMode::check_file_access()?;
     let directory = log_directory(env);
     let names = apply_missing_ok(
         file_names_in_directory(&directory),

@@ -13,28 +13,12 @@ pub(super) struct MovedLogin {
     system_user: Option<String>,
     client_address: Option<(IpAddr, u16)>,
     server_address: Option<(IpAddr, u16)>,
-    encryption: Option<SerializedEncryptionInfo>,
+    encryption: Option<EncryptionInfo>,
     /// The OIDs of the database, the login user and the current user. The names may have been reassigned to other
     /// objects since the login.
     identity: [Oid; 3],
     session_user_oid: Oid,
     login_superuser: bool,
-}
-
-#[derive(Serialize, Deserialize)]
-struct SerializedEncryptionInfo(#[serde(with = "EncryptionJson")] EncryptionInfo);
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "EncryptionInfo")]
-struct EncryptionJson {
-    version: String,
-    cipher: String,
-    #[serde(rename = "certificate")]
-    subject_and_issuer: Option<[String; 2]>,
-    #[serde(rename = "serial")]
-    serial_number: Option<Vec<u8>>,
-    attributes: [Vec<(String, String)>; 2],
-    extensions: Vec<(String, String, bool)>,
 }
 
 impl MovedLogin {
@@ -72,7 +56,7 @@ impl MovedLogin {
             system_user: system_user.clone(),
             client_address: *client_address,
             server_address: *server_address,
-            encryption: encryption.as_deref().cloned().map(SerializedEncryptionInfo),
+            encryption: encryption.as_deref().cloned(),
             identity: [*database, *login_oid, user_oid],
             session_user_oid,
             login_superuser: *is_login_superuser,
@@ -87,7 +71,7 @@ impl MovedLogin {
             client_address: self.client_address,
             server_address: self.server_address,
             system_user: self.system_user.clone(),
-            encryption: self.encryption.as_ref().map(|encryption| encryption.0.clone()),
+            encryption: self.encryption.clone(),
             ignores_role_setting: true,
             slot,
             ..SessionStart::default()

@@ -5,7 +5,8 @@ use super::versions::VersionGraph;
 use crate::ddl::routines::library::is_available_to_extensions;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_extensions::{Extension, SCRIPTED_EXTENSIONS, ScriptedExtension, later_versions};
-use redoubt_statement::settings::Parameter;
+use redoubt_statement::branch_mode::BranchMode;
+use redoubt_statement::settings::{Parameter, SettingSource};
 use redoubt_statement::transaction::Transaction;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -53,7 +54,7 @@ impl ExtensionPackage {
             control.default_version = version_aliases.last().map(|(last, _)| last.clone());
             return Ok(ExtensionPackage { name: name.into(), control, versions, source, version_aliases });
         }
-        for home in search_directories(tx) {
+        for home in search_directories(tx)? {
             let file = home.join(format!("{name}.control"));
             let Some(control) = read_control(ControlParameters::DEFAULT, &file, ControlFileKind::Primary)?
             else {
@@ -86,7 +87,7 @@ impl ExtensionPackage {
         let built =
             Extension::all().map(|one| one.name).chain(SCRIPTED_EXTENSIONS.iter().map(|one| one.name));
         let mut names: BTreeSet<String> = built.map(String::from).collect();
-        for directory in search_directories(tx) {
+        for directory in search_directories(tx).map_err(warn).unwrap_or_default() {
             names.extend(file_stems(&directory, ".control").map_err(warn).unwrap_or_default());
         }
         let usable = |name: &String| match ExtensionPackage::find(tx, name)
@@ -208,7 +209,16 @@ fn referenced_libraries(script: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn search_directories(tx: Transaction<'_>) -> Vec<PathBuf> {
+fn search_directories(tx: Transaction<'_>) -> PgResult<Vec<PathBuf>> {
+    for parameter in [Parameter::ExtensionPath, Parameter::ExtensionControlPath] {
+        use SettingSource::{CommandLine, ConfigurationFile, Default};
+        if !matches!(
+            tx.settings.borrow().pg_settings_values(parameter).2,
+            Default | ConfigurationFile | CommandLine
+        ) {
+            BranchMode::forbid("look for extensions outside the server's configured directories")?;
+        }
+    }
     let (path, home) =
         (tx.settings.text(Parameter::ExtensionPath), tx.settings.text(Parameter::DataDirectory));
     let (home, mut found) = (Path::new(&*home), Vec::new());
@@ -220,7 +230,7 @@ fn search_directories(tx: Transaction<'_>) -> Vec<PathBuf> {
             _ => found.push(home.join(top).join("extension")),
         }
     }
-    found
+    Ok(found)
 }
 
 /// Returns the names of the files in a directory that end in `suffix`, with the suffix removed.

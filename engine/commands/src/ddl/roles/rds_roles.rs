@@ -2,7 +2,7 @@
 //! (`engine/catalog/src/view/rds_roles.rs`).
 
 use super::membership::add_member;
-use super::role::{BOOTSTRAP_SUPERUSER, permission_denied_error};
+use super::role::{BOOTSTRAP_SUPERUSER, permission_denied_error, store_new_role};
 use redoubt_catalog::RdsRole;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewRole, ObjectAddress, class};
@@ -191,7 +191,7 @@ fn role_names<'a>(roles: impl IntoIterator<Item = &'a RoleSpec>) -> Vec<&'a str>
 fn create_rds_role(tx: Transaction<'_>, role: RdsRole) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
-    let oid = ddl.create_role(&NewRole::new(role.name()))?;
+    let oid = store_new_role(&ddl, &NewRole::new(role.name()))?;
     ddl.store_db_role_settings(0, oid, &[format!("{}=on", RdsRole::MARKER_SETTING).into()])?;
     for name in RDS_SUPERUSER_MEMBERSHIPS.iter().filter(|_| role == RdsRole::Superuser) {
         let scope = StatementScope::current(tx)?;

@@ -8,6 +8,7 @@ use redoubt_catalog::rows::PgAuthid;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_sql::tree::{RoleKind, RoleOption, RoleOptionKind as Kind, RoleSpec};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::privileges::versioned_permission_error;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -18,6 +19,11 @@ use std::sync::Arc;
 
 /// `pg_authid.oid` of the bootstrap superuser.
 pub(crate) const BOOTSTRAP_SUPERUSER: Oid = 10;
+
+/// Creates a role with an OID that suits this server, which may be a branch.
+pub(super) fn store_new_role(ddl: &Ddl<'_>, new: &NewRole) -> PgResult<Oid> {
+    if BranchMode::current().is_some() { ddl.create_branch_role(new) } else { ddl.create_role(new) }
+}
 
 /// Implements CREATE ROLE, CREATE USER and CREATE GROUP.
 pub fn create_role(
@@ -41,7 +47,7 @@ pub fn create_role(
     new.row.rolcanlogin = kind == RoleKind::User;
     apply_role_options(&scope, &mut new.row, options)?;
     check_may_create(&scope, &new.row, options)?;
-    let oid = Ddl::new(scope.store(), &scope.search_path).create_role(&new)?;
+    let oid = store_new_role(&Ddl::new(scope.store(), &scope.search_path), &new)?;
     if Behavior::MembershipsByGrantor.is_enabled() && !tx.session_info.is_superuser() {
         role_grants::grant_to_creator(tx, oid)?;
     }

@@ -9,6 +9,7 @@ use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::collation::{self, CollatorVersion};
 use redoubt_functions::quote_literal;
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -26,6 +27,8 @@ pub fn connect(
         // The owner may no longer be an administrator.
         super::check_administrator(tx, "connect to a publisher")?;
     }
+    // Even with outside access, a branch must not consume or drop the slots of its parent's subscriptions.
+    BranchMode::forbid("connect to a publisher")?;
     if row.subtwophasestate != 'd' {
         return Err(PgError::unsupported("a subscription with two_phase"));
     }

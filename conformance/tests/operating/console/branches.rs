@@ -1,0 +1,27 @@
+//! Tests the answers and the buttons of the page Branches.
+
+use super::*;
+
+#[test]
+fn a_manager_creates_resets_and_drops_a_branch() {
+    let console = Console::start_archived(&scratch_dir("branches").join("data"), "archive");
+    console.server.psql("CREATE USER ci IN ROLE pg_manage_branches; CREATE USER dev");
+    console.server.psql("CREATE TABLE t AS SELECT 'secret' AS v; ALTER TABLE t OWNER TO ci");
+    let on_branch =
+        |sql: &str| combined_output(console.server.psql_command().args(["-U", "ci@b", "-Atqc", sql]));
+    let create = json!({ "ask": "create_branch", "name": "b", "expires": "1 day", "init": "UPDATE t SET v = 'masked'" });
+    assert_contains(&console.request_as("dev", create.clone())["error"].to_string(), "403");
+    let created = console.request_as("ci", create);
+    assert!(created["lsn"].is_string(), "{created}");
+
+    let listed = console.request_as("ci", json!({ "ask": "branches" }));
+    assert_eq!((&listed["may_manage"], &listed["branches"][0]["name"]), (&json!(true), &json!("b")));
+    assert!(listed["branches"][0]["expires_s"].is_number(), "{listed}");
+    assert_eq!(console.request_as("dev", json!({ "ask": "branches" }))["branches"], json!([]));
+
+    on_branch("DELETE FROM t");
+    console.request_as("ci", json!({ "ask": "reset_branch", "name": "b", "to_start": true }));
+    assert_eq!(on_branch("TABLE t").trim(), "masked");
+    console.request_as("ci", json!({ "ask": "drop_branch", "name": "b" }));
+    assert_contains(&on_branch("TABLE t"), "branch \"b\" does not exist");
+}

@@ -1,0 +1,175 @@
+//! The parent's side of a login to a branch or a moment, after the client has authenticated.
+
+use super::destination::{Destination, parse_moment};
+use super::private_login::ForwardedLogin;
+use super::roles::ParentRoles;
+use crate::CancelSecret;
+use crate::instance::{Instance, SessionRegistration};
+use crate::login::{read_shared_catalogs, role_for_login};
+use crate::session::{ConnectionSlot, Session, SessionStart};
+use redoubt_buffer::run_blocking;
+use redoubt_catalog::{CatalogView, MANAGE_BRANCHES_ROLE};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, timestamp};
+use redoubt_statement::branch_mode::BranchMode;
+use redoubt_statement::branches::{BranchAccess, BranchEndpoint, BranchManager};
+use redoubt_txn::{Interrupt, Interrupts};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The parent's record of a client whose session runs on a branch. It keeps the branch running, and receives the
+/// client's cancel requests, because the branch's session has the same process ID and secret.
+pub struct ForwardedSession {
+    registration: SessionRegistration,
+    interrupts: Arc<Interrupts>,
+    endpoint: BranchEndpoint,
+}
+
+impl ForwardedSession {
+    /// Checks that an authenticated client may connect to `destination`, and starts that if necessary. Also returns the
+    /// description of the login, for [`Session::start_forwarded`] on the branch.
+    ///
+    /// # Errors
+    /// `3D000` for an unknown or expired branch, `42501` if the role may not connect, or an error of the manager.
+    pub fn open(
+        instance: &Arc<Instance>,
+        start: SessionStart,
+        destination: &Destination,
+        has_long_secret: bool,
+    ) -> PgResult<(Self, Vec<u8>)> {
+        let (user, _) = Session::requested_user_and_database(&start);
+        let role = read_shared_catalogs(instance, |catalog| role_for_login(catalog, &user, false))?;
+        let manager = branch_manager(instance)?;
+        let interrupts = Arc::new(Interrupts::default());
+        // A branch's clients take none of the parent's connection slots, so they cannot lock out the parent's own.
+        let mut registration =
+            instance
+                .register(true, ConnectionSlot::Console, start.logged_pid, None, |_| interrupts.clone())?;
+        if has_long_secret {
+            registration.replace_secret(CancelSecret::random_long()?);
+        }
+        show_in_activity(&registration, &start, role.oid, destination);
+        let check = || interrupts.check();
+        let (endpoint, roles, moment) = match destination {
+            Destination::Branch(name) => {
+                let endpoint = run_blocking(|| {
+                    let check_access = || check_may_connect(instance, role.oid, name, &manager.access(name)?);
+                    check_access()?;
+                    let endpoint = manager.connect(name, &check)?;
+                    // Another branch may have taken the name meanwhile.
+                    check_access().map(|()| endpoint)
+                });
+                (endpoint.map_err(as_login_error)?, Some(ParentRoles::read(instance)?), None)
+            }
+            Destination::Moment(_) if !role.rolsuper => {
+                return Err(PgError::new(
+                    code::INSUFFICIENT_PRIVILEGE,
+                    "permission denied to connect to the past",
+                )
+                .detail("Only roles with the SUPERUSER attribute may connect to the past.")
+                .hint("Members of pg_read_past can read it with FOR SYSTEM_TIME AS OF."));
+            }
+            Destination::Moment(text) => {
+                let point = parse_moment(text, &instance.settings())?;
+                (run_blocking(|| manager.connect_past(&point, &check))?, None, Some(text.clone()))
+            }
+        };
+        let login = ForwardedLogin {
+            role: role.oid,
+            roles,
+            moment,
+            cancel_key: (registration.process_id, registration.secret),
+            parameters: start.parameters,
+            client_address: start.client_address,
+            server_address: start.server_address,
+            system_user: start.system_user,
+            encryption: start.encryption,
+        };
+        let login = serde_json::to_vec(&login).map_err(|error| PgError::internal(error.to_string()))?;
+        Ok((Self { registration, interrupts, endpoint }, login))
+    }
+
+    /// Returns the path of the branch's private socket. It is valid as long as this value lives.
+    pub fn socket_path(&self) -> PathBuf {
+        self.endpoint.socket_path()
+    }
+
+    /// Returns the process ID and the secret that cancel a statement of the branch's session.
+    pub fn cancel_key(&self) -> (i32, CancelSecret) {
+        (self.registration.process_id, self.registration.secret)
+    }
+
+    /// Sets the callback that runs when a cancel request arrives or the connection must end.
+    pub fn set_interrupt_waker(&self, wake: impl Fn() + Send + Sync + 'static) {
+        self.registration.set_waker(wake);
+    }
+
+    /// Returns whether a cancel request has arrived since the last call.
+    pub fn take_cancel_request(&self) -> bool {
+        let is_raised = self.interrupts.is_raised(Interrupt::Cancel);
+        if is_raised {
+            self.interrupts.clear(Interrupt::Cancel);
+        }
+        is_raised
+    }
+
+    /// Whether the connection must end, because of `pg_terminate_backend` or a shutdown.
+    pub fn is_terminated(&self) -> bool {
+        self.registration.handle.is_terminated()
+    }
+}
+
+/// Returns the instance's branch manager, or fails with `0A000` if it has none.
+pub(crate) fn branch_manager(instance: &Instance) -> PgResult<&Arc<dyn BranchManager>> {
+    instance.branch_manager().ok_or_else(|| match BranchMode::current() {
+        Some(_) => PgError::unsupported("managing branches from a branch or from the past")
+            .hint("Connect to the parent, without a suffix."),
+        None => PgError::unsupported("a branch of this kind of server"),
+    })
+}
+
+/// Whether a role may connect to a branch. Having created the branch gives no such right, so that revoking
+/// `pg_manage_branches` is enough to shut a role out.
+pub(crate) fn may_connect(catalog: CatalogView<'_>, role: Oid, access: &BranchAccess) -> PgResult<bool> {
+    const PUBLIC: Oid = 0;
+    for allowed in access.allowed_roles.iter().chain([&MANAGE_BRANCHES_ROLE]) {
+        if *allowed == PUBLIC || catalog.has_privileges_of(role, *allowed)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn check_may_connect(instance: &Instance, role: Oid, name: &str, access: &BranchAccess) -> PgResult<()> {
+    if read_shared_catalogs(instance, |catalog| may_connect(catalog, role, access))? {
+        return Ok(());
+    }
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied for branch \"{name}\""))
+        .hint("A member of pg_manage_branches can allow a role to connect with redoubt_grant_branch."))
+}
+
+/// Gives an unknown branch the SQLSTATE of an unknown database, which drivers do not retry.
+fn as_login_error(error: PgError) -> PgError {
+    if error.code() == code::UNDEFINED_OBJECT {
+        PgError::new(code::UNDEFINED_DATABASE, error.message())
+    } else {
+        error
+    }
+}
+
+fn show_in_activity(
+    registration: &SessionRegistration,
+    start: &SessionStart,
+    role: Oid,
+    destination: &Destination,
+) {
+    let (Destination::Branch(name) | Destination::Moment(name)) = destination;
+    let mut row = registration.activity.lock();
+    // As a background session, it does not count against the role's CONNECTION LIMIT on the parent.
+    (row.is_background, row.is_forwarded) = (true, true);
+    (row.user, row.client_address, row.encryption) = (role, start.client_address, start.encryption.clone());
+    row.application_name =
+        redoubt_catalog::ddl::truncate_name(name).replace(|c: char| !matches!(c, ' '..='~'), "?");
+    row.session_start_us = timestamp::now_us();
+    row.state_change_us = row.session_start_us;
+}
