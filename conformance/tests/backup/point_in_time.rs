@@ -65,7 +65,7 @@ fn kill_writer(server: Server, is_embedded: bool) {
     }
 }
 
-fn number_from_env(variable: &str) -> Option<usize> {
+pub(crate) fn number_from_env(variable: &str) -> Option<usize> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 

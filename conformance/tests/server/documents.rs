@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 const TUTORIAL_PORT: u16 = 6700;
-const TUTORIAL_PORT_COUNT: u16 = 21;
+const TUTORIAL_PORT_COUNT: u16 = 5;
 const END_OF_STEP_MARKER: &str = "-- end of step\n";
 
 /// Runs the tutorial's `sh` blocks in one shell. If a `text` block follows one, it is the expected output.

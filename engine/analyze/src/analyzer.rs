@@ -82,6 +82,8 @@ pub enum ParseExprKind {
     TriggerWhen,
     /// The USING or WITH CHECK condition of a row security policy.
     Policy,
+    /// The moment of FOR SYSTEM_TIME AS OF.
+    PastMoment,
     /// Any other context. No constructs are restricted in it.
     Other,
 }
@@ -136,6 +138,7 @@ pub struct Analyzer<'a> {
     /// An error that PostgreSQL raises only when it plans or runs the statement, so that it does not prevent a
     /// definition.
     pub(crate) execution_error: Option<redoubt_error::PgError>,
+    pub(crate) past: crate::relations::past::PastTables,
 }
 
 /// Tracks the nesting depth of query levels, including those from views and CTEs. All later stages recurse over these

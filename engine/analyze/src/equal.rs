@@ -248,6 +248,7 @@ impl PartialEq for RteKind {
         use RteKind::*;
         match (self, other) {
             (Relation { relid: a, .. }, Relation { relid: b, .. }) => a == b,
+            (Past(a), Past(b)) => (a.relid, a.moment_us, a.only) == (b.relid, b.moment_us, b.only),
             (Subquery(a), Subquery(b)) => a == b,
             (
                 Function { functions: a, with_ordinality: x },

@@ -15,6 +15,7 @@ pub use crate::clauses::search_cycle::UnexpandedCte;
 pub use crate::names::attribute_kind::AttributeKind;
 pub use crate::query_expr::*;
 pub use crate::query_window::*;
+pub use crate::relations::past::{PastColumn, PastEquality, PastTable, PastTableRequest};
 pub use crate::relations::row_security::{CheckedRow, PolicyCheck};
 pub use crate::rewrite::RuleQueries;
 pub use redoubt_sql::tree::MatchKind;
@@ -296,6 +297,8 @@ pub enum RteKind {
         /// The relation's tuple descriptor at analysis time.
         desc: TupleDesc,
     },
+    /// A table as of a moment of the past. It has no dropped columns and no system columns.
+    Past(Arc<PastTable>),
     /// A subquery in FROM, a view, or a leaf of a set operation.
     Subquery(Box<Query>),
     /// A JOIN. Its columns are expressions over its two inputs, and a merged USING column of a full join is a COALESCE.

@@ -1,5 +1,6 @@
-//! What a relation's definition adds to a query: views, rules, row security and virtual columns.
+//! What a relation's definition adds to a query: views, rules, row security and virtual columns. Also its past.
 
+pub(crate) mod past;
 pub(crate) mod row_security;
 pub(crate) mod rule;
 pub(crate) mod updatable_view;

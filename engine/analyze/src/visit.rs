@@ -133,7 +133,7 @@ macro_rules! walkers {
                         rows.$iter().for_each(|row| row.$iter().for_each(|value| $expr(value, depth, f)))
                     }
                     RteKind::Cte { outer_references: outer, .. } => outer.$iter().for_each(|column| $expr(column, depth, f)),
-                    RteKind::Relation { .. } | RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {}
+                    RteKind::Relation { .. } | RteKind::Past(_) | RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {}
                 }
                 entry.security_quals.$iter().for_each(|qual| $expr(qual, depth, f));
                 if let Some(sample) = entry.sample.$as_option() {

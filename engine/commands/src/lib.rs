@@ -9,6 +9,7 @@ pub mod ddl;
 pub mod inspect;
 mod maintenance;
 pub mod options;
+pub mod past;
 pub mod postgres_fdw;
 pub mod remote;
 pub mod scram;

@@ -251,7 +251,10 @@ fn handler_changed_error() -> PgError {
 }
 
 /// Builds a remote statement's text, with its parameter values inserted as quoted literals.
-fn statement_text(scope: &StatementScope<'_>, statement: &RemoteStatement<'_>) -> PgResult<String> {
+pub(crate) fn statement_text(
+    scope: &StatementScope<'_>,
+    statement: &RemoteStatement<'_>,
+) -> PgResult<String> {
     let mut sql = statement.sql_fragments[0].clone();
     for ((value, type_oid), following) in statement.values.iter().zip(&statement.sql_fragments[1..]) {
         sql += &format_literal(scope, value, *type_oid)?;

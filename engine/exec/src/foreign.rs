@@ -1,6 +1,6 @@
 //! The executor's requests to foreign data wrappers.
 
-use redoubt_analyze::query::CommandType;
+use redoubt_analyze::query::{ColumnType, CommandType, PastTable};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::Plan;
 use redoubt_plan::foreign::RemoteStatement;
@@ -18,6 +18,16 @@ pub struct ForeignScanRequest<'a> {
     pub statement: Option<RemoteStatement<'a>>,
     /// The command that changes the scanned rows, if the table is the statement's target.
     pub modifying_command: Option<CommandType>,
+    /// Set if the scan reads the past. `relid` is then 0.
+    pub past: Option<PastScan<'a>>,
+}
+
+/// A scan of one or more tables at a moment of the past. Its rows arrive as values, not as text.
+pub struct PastScan<'a> {
+    /// The first table.
+    pub table: &'a PastTable,
+    /// The types of the remote query's columns.
+    pub column_types: Vec<ColumnType>,
 }
 
 /// A scan's hold on its remote cursor, with the cursor's number. The wrapper keeps a weak reference, and closes the

@@ -50,7 +50,7 @@ pub use context::{ExecContext, OpenIndex, OpenTable, SessionInterface, StorageCo
 pub use counters::{ChangeCounts, ScanCounts, TransactionScans};
 pub use exclusion::{ConflictSearch, ConflictingRow, find_conflicting_row, rows_conflict, value_type};
 pub use exec::{ClientRowCallback, Execution, RowCallback, RuleSelectOutput};
-pub use foreign::{ForeignChange, ForeignScanProgress, ForeignScanRequest, RemoteCursor};
+pub use foreign::{ForeignChange, ForeignScanProgress, ForeignScanRequest, PastScan, RemoteCursor};
 pub use index_key::{encode_key, encode_payload};
 pub use instrument::usage_for_explain;
 pub use interpret::store::store_in_jsonb;

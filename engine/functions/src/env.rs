@@ -416,6 +416,15 @@ pub trait Env {
         Ok(false)
     }
 
+    /// Describes a table as of a moment of the past. The request and the result are the analyzer's `PastTableRequest`
+    /// and `PastTable`, which this crate cannot name.
+    ///
+    /// # Errors
+    /// Fails if the user may not read the past, the moment is not in the archive, or the table did not exist.
+    fn open_past_table(&self, _request: &dyn Any) -> PgResult<Arc<dyn Any + Send + Sync>> {
+        Err(PgError::unsupported("FOR SYSTEM_TIME AS OF outside a session"))
+    }
+
     /// Whether the statement applies a row that a subscription has received. It then fires no rules.
     fn applies_replicated_row(&self) -> bool {
         false

@@ -282,8 +282,13 @@ impl PlanCatalog for CatalogReader<'_> {
         RemoteTable::from_catalog(self.view, &*self.relation(relid)?)
     }
 
-    fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String> {
-        self.host.query_remote_value(relid, user, statement)
+    fn query_remote_value(
+        &self,
+        table: &RemoteTable,
+        user: Oid,
+        statement: RemoteStatement<'_>,
+    ) -> PgResult<String> {
+        self.host.query_remote_value(table, user, statement)
     }
 
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize> {

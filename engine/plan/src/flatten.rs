@@ -264,7 +264,7 @@ impl Builder<'_> {
                 let sample = entry.sample.iter_mut().flat_map(|sample| &mut sample.args);
                 sample.chain(&mut entry.security_quals).try_for_each(|expr| self.flatten_expr(expr, outer))
             }
-            RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => Ok(()),
+            RteKind::Past(_) | RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => Ok(()),
         }
     }
 
@@ -295,6 +295,7 @@ impl Builder<'_> {
         if entry.perms_relid != 0 {
             let relkind = match &entry.kind {
                 RteKind::Relation { relkind, .. } => *relkind,
+                RteKind::Past(_) => RelKind::Table,
                 _ => RelKind::View,
             };
             self.permissions.push(RequiredPrivileges {
@@ -312,6 +313,7 @@ impl Builder<'_> {
             RteKind::Relation { relid, relkind, desc } => {
                 RangeKind::Relation { relid: *relid, relkind: *relkind, desc: desc.clone() }
             }
+            RteKind::Past(table) => RangeKind::Past(table.clone()),
             RteKind::Subquery(_) => RangeKind::Subquery,
             RteKind::Join => RangeKind::Join,
             RteKind::Function { .. } => RangeKind::Function,

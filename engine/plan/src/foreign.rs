@@ -5,8 +5,9 @@ use crate::node::Filter;
 use crate::program::CompiledValue;
 use crate::scan::ScanColumns;
 use crate::slot::{Slot, SlotSet};
-use redoubt_analyze::query::{CommandType, Expr};
+use redoubt_analyze::query::{CommandType, Expr, PastTable};
 use redoubt_functions::{Datum, Oid};
+use std::sync::Arc;
 
 /// A node whose rows come from a foreign data wrapper.
 #[derive(Debug)]
@@ -95,13 +96,15 @@ pub struct RemoteStatement<'a> {
     pub uses_cursor: bool,
 }
 
-/// The planner's information about a `postgres_fdw` table.
+/// The planner's information about a `postgres_fdw` table, or a table of the past.
 #[derive(Debug)]
 pub struct RemoteTable {
     /// The foreign table's OID.
     pub relid: Oid,
     /// The foreign server's OID.
     pub server: Oid,
+    /// The table of the past, in which case both OIDs are 0.
+    pub past: Option<Arc<PastTable>>,
     /// The remote table's name, qualified and quoted.
     pub name: String,
     /// The remote name of each attribute, quoted.

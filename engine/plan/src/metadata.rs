@@ -324,7 +324,12 @@ pub trait PlanCatalog {
     /// Describes a foreign table, if its wrapper is `postgres_fdw`.
     fn remote_table(&self, relid: Oid) -> PgResult<Option<RemoteTable>>;
     /// Runs a statement on a foreign table's server, with the user mapping of `user`, and returns its first value.
-    fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String>;
+    fn query_remote_value(
+        &self,
+        table: &RemoteTable,
+        user: Oid,
+        statement: RemoteStatement<'_>,
+    ) -> PgResult<String>;
     /// The relation's indexes, in order of OID.
     fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexInfo>>>;
     /// Returns a table and its inheritance descendants in scan order, or `None` if it has no descendants.

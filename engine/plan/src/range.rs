@@ -1,7 +1,7 @@
 //! The range-table entries of a plan, with the information that EXPLAIN and error messages need.
 
 use crate::subplan::SubPlanId;
-use redoubt_analyze::query::{ColumnType, Expr, TableSample};
+use redoubt_analyze::query::{ColumnType, Expr, PastTable, TableSample};
 use redoubt_catalog::RelKind;
 use redoubt_functions::{Oid, TupleDesc};
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub enum RangeKind {
         /// The table's tuple descriptor.
         desc: TupleDesc,
     },
+    /// A table as of a moment of the past.
+    Past(Arc<PastTable>),
     /// A subquery.
     Subquery,
     /// A join. No column reference points to such an entry.
@@ -55,4 +57,15 @@ pub enum RangeKind {
     /// A subquery in an expression. In the expressions kept for EXPLAIN, a column of such an entry represents the
     /// subquery's value.
     SubPlan(SubPlanId),
+}
+
+impl RangeKind {
+    /// Returns the columns of a table, of today or of the past.
+    pub fn table_desc(&self) -> Option<&TupleDesc> {
+        match self {
+            RangeKind::Relation { desc, .. } => Some(desc),
+            RangeKind::Past(table) => Some(&table.desc),
+            _ => None,
+        }
+    }
 }

@@ -73,6 +73,10 @@ pub fn run_nested_call<T>(
     row: &PgProc,
     run: impl FnOnce() -> PgResult<T>,
 ) -> PgResult<T> {
+    // That session is a superuser's, whoever wrote the function or the query.
+    if tx.is_internal_login() {
+        return Err(PgError::unsupported(format!("calling function {} in a query of the past", row.proname)));
+    }
     tx.audit_call(row)?;
     let command = tx.txn().command();
     let run = || tx.run_tracked_call(row, run);

@@ -234,7 +234,8 @@ impl Session {
                             code::NUMERIC_VALUE_OUT_OF_RANGE,
                             code::READ_ONLY_SQL_TRANSACTION,
                         ]
-                        .contains(&error.code()) =>
+                        .contains(&error.code())
+                            || redoubt_analyze::is_moment_unknown_error(&error) =>
                     {
                         self.describe_unplanned(prepared.syntax_tree()?, params.for_describe_only())?
                     }

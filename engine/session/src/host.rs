@@ -4,10 +4,10 @@
 use crate::functions::{self, check_may_signal};
 use crate::session::Session;
 use crate::statement_statistics::ExecutionKind;
-use redoubt_analyze::query::{Call, ColumnType, Query};
+use redoubt_analyze::query::{Call, ColumnType, PastTable, PastTableRequest, Query};
 use redoubt_commands::ddl::OtherSessions;
-use redoubt_commands::postgres_fdw;
 use redoubt_commands::steps::TransactionSteps;
+use redoubt_commands::{past, postgres_fdw};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
@@ -156,6 +156,15 @@ impl FunctionCallbacks for Session {
         redoubt_routines::plpgsql::call_event_trigger(self.routine_caller(), function, event, tag)
     }
 
+    fn describe_past_table(
+        &self,
+        scope: &StatementScope<'_>,
+        moment_us: i64,
+        request: &PastTableRequest,
+    ) -> PgResult<PastTable> {
+        past::describe_table(scope, moment_us, request)
+    }
+
     fn read_foreign_table(
         &self,
         scope: &StatementScope<'_>,
@@ -163,6 +172,9 @@ impl FunctionCallbacks for Session {
         cursor: &mut Option<redoubt_exec::RemoteCursor>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress> {
+        if let Some(scan) = &read.past {
+            return past::fetch_rows(scope, scan, read.statement.as_ref(), cursor, take);
+        }
         if scope.catalog().is_postgres_fdw_server(scope.catalog().foreign_table(read.relid)?.ftserver)? {
             return postgres_fdw::fetch_rows(scope, read, cursor, take);
         }

@@ -5,8 +5,8 @@ use crate::functions::{SrfTable, make_row, make_tuple_desc, project_declared_col
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
 use redoubt_analyze::{
-    ParseExprKind, analyze_default, analyze_expression, analyze_statement, resolve_type_name,
-    without_position,
+    ParseExprKind, analyze_default, analyze_expression, analyze_statement, is_moment_unknown_error,
+    resolve_type_name, without_position,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Attribute, CallContext, Datum, Env, Oid, Rows, types};
@@ -282,8 +282,11 @@ impl Session {
             *scope = StatementScope::current(self.tx())?;
         }
         self.generic_or_custom_plan(scope, prepared, values).or_else(|error| match &prepared.plannable_tree {
-            // The predicate of ON CONFLICT has parameters, so even the analysis depends on their values.
-            Some(_) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
+            // The predicate of ON CONFLICT or a moment has parameters, so even the analysis depends on their values.
+            Some(_)
+                if (error.code() == code::INVALID_COLUMN_REFERENCE || is_moment_unknown_error(&error))
+                    && !values.is_empty() =>
+            {
                 let (dml, bound) =
                     (prepared.syntax_tree()?, BoundParams::from_numbered(&prepared.param_types, values));
                 let planned = self.plan_with_values(dml, bound, PlanOptions::default())?;

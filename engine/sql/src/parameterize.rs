@@ -123,7 +123,7 @@ impl Parameterizer<'_> {
                 self.visit_table(&mut join.right);
                 self.visit_expr_list(&mut join.on, ParameterizableLiterals::Nothing);
             }
-            TableRef::Relation { .. } | TableRef::Function(_) => {}
+            TableRef::Relation { .. } | TableRef::Past(_) | TableRef::Function(_) => {}
         }
     }
 

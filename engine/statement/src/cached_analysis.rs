@@ -221,7 +221,9 @@ impl CachedAnalysis {
     ) -> PgResult<Arc<AnalyzedStatement>> {
         let recording = scope.catalog().start_recording();
         let analyze = || env.analyze(statement, params.clone(), &scope.search_path);
-        let (result, has_read_session) = scope.tx.state.modes.session_reads.watch(analyze);
+        let modes = &scope.tx.state.modes;
+        let ((result, has_read_session), reads_past) =
+            modes.past_reads.watch(|| modes.session_reads.watch(analyze));
         let AnalyzedQuery { query, param_types, has_relative_times: is_dated } = result?;
         let is_repeatable = !is_dated && !has_read_session;
         let analyzed = AnalyzedStatement {
@@ -232,11 +234,13 @@ impl CachedAnalysis {
             is_role_specific: AtomicBool::new(true),
             query: Box::new(query).into(),
             param_types,
-            params: is_repeatable.then(|| params.clone()),
+            params: is_repeatable.then(|| params.clone().with_bound_values(&[])),
             format_settings,
             constants_evaluated_at_us: is_dated.then(|| scope.tx.session_info.transaction_timestamp_us.get()),
         };
-        Ok(self.last_analysis.lock().insert(Arc::new(analyzed)).clone())
+        let analyzed = Arc::new(analyzed);
+        *self.last_analysis.lock() = (!reads_past).then(|| analyzed.clone());
+        Ok(analyzed)
     }
 }
 

@@ -326,6 +326,12 @@ impl Env for StatementEnv<'_> {
         expr.downcast_ref().map_or(Ok(false), |expr| crate::inline::is_immutable_when_inlined(self, expr))
     }
 
+    fn open_past_table(&self, request: &dyn Any) -> PgResult<Arc<dyn Any + Send + Sync>> {
+        let request =
+            request.downcast_ref().ok_or_else(|| PgError::internal("not a request for a past table"))?;
+        Ok(Arc::new(self.describe_past_table(request)?))
+    }
+
     fn as_any(&self) -> &dyn Any {
         self.session_info
     }

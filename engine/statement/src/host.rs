@@ -3,7 +3,7 @@
 use crate::env::StatementEnv;
 use crate::scope::StatementScope;
 use crate::triggers::TriggerData;
-use redoubt_analyze::query::{Call, ColumnType, Query};
+use redoubt_analyze::query::{Call, ColumnType, PastTable, PastTableRequest, Query};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
@@ -70,7 +70,15 @@ pub trait FunctionCallbacks {
     /// Runs a trigger's function.
     fn call_trigger(&self, trigger_data: TriggerData<'_>) -> PgResult<Datum>;
 
-    /// Reads a foreign table through its wrapper.
+    /// Describes a table as it was at a moment of the past.
+    fn describe_past_table(
+        &self,
+        scope: &StatementScope<'_>,
+        moment_us: i64,
+        request: &PastTableRequest,
+    ) -> PgResult<PastTable>;
+
+    /// Reads a foreign table through its wrapper, or a table of the past.
     fn read_foreign_table(
         &self,
         scope: &StatementScope<'_>,

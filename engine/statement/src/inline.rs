@@ -128,9 +128,14 @@ impl<'a, 'e> Inliner<'a, 'e> {
         };
         let Some(mut body) = body else { return Ok(None) };
         visit::for_each_query(&mut body, 0, &mut |query, _| {
-            self.inlining_info
-                .tables_read
-                .extend(query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| !is_built_in(*oid)));
+            self.inlining_info.tables_read.extend(
+                query
+                    .rtable
+                    .iter()
+                    .filter(|entry| !matches!(entry.kind, RteKind::Past(_)))
+                    .map(|entry| entry.perms_relid)
+                    .filter(|oid| !is_built_in(*oid)),
+            );
         });
         if !call.returns_set && !body.is_single_expression() {
             return Ok(None);

@@ -35,6 +35,8 @@ pub struct Modes {
     /// Counts the times that a function has read more of the session than its format settings. A query tree whose
     /// analysis did so cannot be rebuilt identically ([`crate::cached_analysis`]).
     pub(crate) session_reads: EventCounter,
+    /// Counts the tables of the past that analysis has opened. Their query trees and plans must not be cached.
+    pub(crate) past_reads: EventCounter,
     /// Counts the calls of users' functions. One that is called during planning may be less immutable than it claims.
     pub routine_calls: EventCounter,
 }

@@ -227,6 +227,7 @@ impl StatementScope<'_> {
             info.depends_on_user =
                 security.depends_on_user || !info.inlined.functions_needing_acl_check.is_empty();
         }
+        self.check_past_tables(query)?;
         info.functions_needing_acl_check = calls_needing_execute_check(self, query)?;
         info.functions_needing_acl_check.extend(&info.inlined.functions_needing_acl_check);
         info.row_type_relations = self.query_row_types(query)?;
@@ -275,7 +276,9 @@ impl StatementScope<'_> {
         if !self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("view") {
             return Ok(());
         }
-        for used in plan.permissions.iter().filter(|used| !is_built_in(used.relid)) {
+        for used in
+            plan.permissions.iter().filter(|used| used.relkind == RelKind::View && !is_built_in(used.relid))
+        {
             let relation = self.relation(used.relid)?;
             if relation.class.relkind == RelKind::View {
                 let message = format!("access to non-system view \"{}\" is restricted", relation.name);

@@ -283,7 +283,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// Plans a statement and builds a cache entry for it. The entry is `None` if the catalogs are being changed,
-    /// because nothing can be cached then.
+    /// because nothing can be cached then, and if the statement reads the past.
     pub fn plan_for_cache(
         self,
         plan: impl FnOnce() -> PgResult<PlannedStatement>,
@@ -301,9 +301,9 @@ impl<'s> Transaction<'s> {
     ) -> PgResult<(PlannedStatement, Option<CachedPlan>)> {
         // Use the catalog state from before planning, because the plan's locks do not block CONCURRENTLY commands.
         let recording = self.catalog.start_recording(look()?.catalog().state());
-        let planned = plan()?;
-        let scope = look()?;
-        let made_under = PlanConditions::from_recording(&scope, recording);
+        let (planned, reads_past) = self.state.modes.past_reads.watch(plan);
+        let (planned, scope) = (planned?, look()?);
+        let made_under = PlanConditions::from_recording(&scope, recording).filter(|_| !reads_past);
         let cached = made_under.map(|made_under| CachedPlan::new(&scope, made_under, planned.clone()));
         Ok((planned, cached))
     }

@@ -2,12 +2,13 @@
 
 use crate::older_formats::{Migration, may_have_old_format_keys};
 use crate::scope::StatementScope;
+use redoubt_analyze::query::ColumnType;
 use redoubt_catalog::rows::{PgAttribute, PgClass, PgConstraint};
 use redoubt_catalog::{Index, Relation, index_oids};
 use redoubt_error::PgResult;
-use redoubt_exec::ForeignScanRequest;
-use redoubt_functions::{Oid, ScalarFn, SrfFn};
-use redoubt_plan::foreign::RemoteStatement;
+use redoubt_exec::{ForeignScanRequest, PastScan};
+use redoubt_functions::{Oid, ScalarFn, SrfFn, types};
+use redoubt_plan::foreign::{RemoteStatement, RemoteTable};
 use redoubt_plan::{PlannerCache, PlannerHost, SampledTable};
 use std::cell::Ref;
 use std::sync::Arc;
@@ -41,13 +42,20 @@ impl PlannerHost for StatementScope<'_> {
         Ok(())
     }
 
-    fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String> {
+    fn query_remote_value(
+        &self,
+        table: &RemoteTable,
+        user: Oid,
+        statement: RemoteStatement<'_>,
+    ) -> PgResult<String> {
+        let text = ColumnType { type_oid: types::TEXT, typmod: -1, collation: 0 };
         let read = ForeignScanRequest {
             plan: None,
-            relid,
+            relid: table.relid,
             user,
             statement: Some(statement),
             modifying_command: None,
+            past: table.past.as_deref().map(|table| PastScan { table, column_types: vec![text] }),
         };
         let mut first = None;
         redoubt_exec::SessionInterface::read_foreign_rows(self, &read, &mut None, &mut |row| {

@@ -20,6 +20,7 @@ use redoubt_functions::Oid;
 use redoubt_plan::metadata::IndexInfo;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::node::{NodeKind, Plan, RequiredPrivileges};
+use redoubt_plan::range::RangeKind;
 use redoubt_version::{Behavior, is_built_in};
 
 /// The privileges that may also be granted on individual columns.
@@ -43,6 +44,12 @@ impl Transaction<'_> {
     pub fn check_relation_privileges(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
         let catalog = scope.catalog();
         for permission in &plan.permissions {
+            if let Some(RangeKind::Past(table)) =
+                plan.ranges.get(permission.rt_index).map(|range| &range.kind)
+            {
+                scope.check_past_privileges(table, &permission.selected_columns)?;
+                continue;
+            }
             let wanted = Privileges(permission.perms.0);
             let changes = !wanted.intersection(WRITE_PRIVILEGES).is_empty();
             let role = match permission.check_as_user {
@@ -276,7 +283,11 @@ impl StatementScope<'_> {
     }
 }
 
-fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &RequiredPrivileges) -> PgResult<()> {
+pub(crate) fn check_permission(
+    catalog: &CatalogView<'_>,
+    role: Oid,
+    permission: &RequiredPrivileges,
+) -> PgResult<()> {
     let wanted = Privileges(permission.perms.0);
     if wanted.is_empty() {
         return Ok(());

@@ -117,7 +117,9 @@ impl<'a> BoundParams<'a> {
 
     /// Returns the parameters in the form that the analyzer takes.
     pub fn to_analyzer_params(self) -> Params {
-        self.named_params.cloned().unwrap_or_else(|| Params::with_fixed_types(self.types.to_vec()))
+        let params =
+            self.named_params.cloned().unwrap_or_else(|| Params::with_fixed_types(self.types.to_vec()));
+        params.with_bound_values(self.values)
     }
 }
 

@@ -196,8 +196,10 @@ fn plan_parameterized(
     let options = PlanOptions::default();
     let analyze = |params| scope.analyze(statement, params, &options);
     scope.check_few_prunable_partitions(|| analyze(params.clone()))?;
-    let planned = scope.rewrite_and_plan(analyze(params)?, &options)?;
-    if planned.requires_custom_plan() || planned.constants_evaluated_at_us.is_some() {
+    let (planned, reads_past) =
+        scope.tx.state.modes.past_reads.watch(|| scope.rewrite_and_plan(analyze(params)?, &options));
+    let planned = planned?;
+    if reads_past || planned.requires_custom_plan() || planned.constants_evaluated_at_us.is_some() {
         return Ok(None);
     }
     let mut literal_expressions = None;

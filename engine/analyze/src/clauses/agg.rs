@@ -85,6 +85,7 @@ pub(crate) fn forbidding_clause_name(expr_kind: ParseExprKind, call_kind: CallKi
         ParseExprKind::MergeWhen => "MERGE WHEN conditions",
         ParseExprKind::TriggerWhen => "trigger WHEN conditions",
         ParseExprKind::Policy => "policy expressions",
+        ParseExprKind::PastMoment => "FOR SYSTEM_TIME AS OF",
     })
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct RecursiveCteState {
 }
 
 /// The result of looking up a CTE by name.
-enum CteLookup {
+pub(crate) enum CteLookup {
     /// A CTE that is already analyzed, with its index among the CTEs of its query level.
     Analyzed(usize),
     /// The CTE currently being analyzed.
@@ -274,7 +274,7 @@ impl Analyzer<'_> {
         self.lookup_cte(name).map(|(up, _)| up)
     }
 
-    fn lookup_cte(&self, name: &str) -> Option<(usize, CteLookup)> {
+    pub(crate) fn lookup_cte(&self, name: &str) -> Option<(usize, CteLookup)> {
         for up in 0..self.levels.len() {
             let level = self.enclosing_level(up);
             if let Some(index) = level.ctes.iter().position(|cte| &*cte.name == name) {

@@ -56,6 +56,9 @@ impl Analyzer<'_> {
                 }
                 Ok(AnalyzedFromItem::from_namespace_item(item))
             }
+            ast::TableRef::Past(past) => {
+                self.transform_past_relation(past).map(AnalyzedFromItem::from_namespace_item)
+            }
             ast::TableRef::Subquery { lateral, query, alias, .. } => self
                 .transform_range_subquery(*lateral, query, alias.as_ref())
                 .map(AnalyzedFromItem::from_namespace_item),
@@ -66,7 +69,7 @@ impl Analyzer<'_> {
         }
     }
 
-    fn transform_range_relation(&mut self, name: &ast::RelationName) -> PgResult<NamespaceItem> {
+    pub(crate) fn transform_range_relation(&mut self, name: &ast::RelationName) -> PgResult<NamespaceItem> {
         let alias = name.alias.as_ref();
         if name.name.parts.len() == 1
             && let Some(item) = self.add_cte_reference(name.name.last_part(), alias)?

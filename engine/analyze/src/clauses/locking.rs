@@ -50,6 +50,7 @@ impl Analyzer<'_> {
                 RteKind::Relation { .. } | RteKind::Subquery(_) => {
                     mark_entry_for_locking(query, rt, locking)?
                 }
+                RteKind::Past(_) => return refuse("a table with FOR SYSTEM_TIME AS OF"),
                 RteKind::Join => return refuse("a join"),
                 RteKind::Function { .. } => return refuse("a function"),
                 RteKind::Values(_) => return refuse("VALUES"),

@@ -177,6 +177,7 @@ impl Printer<'_> {
             RteKind::Function { functions, with_ordinality } => {
                 self.print_range_functions(functions, *with_ordinality, &columns, &name)
             }
+            RteKind::Past(_) => Err(crate::past_in_definition_error()),
             RteKind::Values(rows) => {
                 self.print_text("(");
                 self.print_values(rows)?;

@@ -147,6 +147,7 @@ impl Analyzer<'_> {
             ParseExprKind::CopyWhere => "COPY FROM WHERE condition",
             ParseExprKind::CallArgument => "CALL argument",
             ParseExprKind::TriggerWhen => "trigger WHEN condition",
+            ParseExprKind::PastMoment => "FOR SYSTEM_TIME AS OF",
             _ => return Ok(()),
         };
         let message = match self.expr_kind() {

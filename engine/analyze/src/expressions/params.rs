@@ -14,6 +14,8 @@ pub struct Params {
     infers_types: bool,
     pub(crate) names: Option<Arc<VariableNames>>,
     pub(crate) values: ParamValues,
+    /// The values of the current run. Only the moment of FOR SYSTEM_TIME AS OF reads them.
+    bound_values: Option<Arc<[Datum]>>,
 }
 
 /// The parameter values available during analysis. They are used only to match the WHERE clause of an ON CONFLICT
@@ -47,6 +49,21 @@ impl Params {
     /// Supplies the parameter values. The analyzed query is then valid only for these values.
     pub fn with_values(self, values: &[Datum]) -> Params {
         Params { values: ParamValues::Known(values.into()), ..self }
+    }
+
+    /// Supplies the values of the current run, for the moment of FOR SYSTEM_TIME AS OF. A query without that clause
+    /// stays valid for other values.
+    pub fn with_bound_values(self, values: &[Datum]) -> Params {
+        Params { bound_values: (!values.is_empty()).then(|| values.into()), ..self }
+    }
+
+    /// The value of `$number` in the current run, if it has been supplied.
+    pub(crate) fn bound_value(&self, number: usize) -> Option<&Datum> {
+        self.bound_values.as_ref()?.get(number - 1)
+    }
+
+    pub(crate) fn is_for_describe_only(&self) -> bool {
+        matches!(self.values, ParamValues::DescribeOnly)
     }
 
     /// Makes a name that matches both a column and a variable resolve to the column, instead of being reported as

@@ -522,6 +522,7 @@ impl Analyzer<'_> {
 
     /// Records that a column is read, for privilege checks (`markVarForSelectPriv`).
     pub(crate) fn mark_column_read(&mut self, up: usize, rt: usize, attno: i16) {
+        self.check_past_column_readable(up, rt, attno);
         let level = self.enclosing_level_mut(up);
         let rt = match level.rtable[rt].kind {
             // Reading `excluded`, OLD or NEW requires SELECT privilege on the target.

@@ -275,6 +275,7 @@ impl Analyzer<'_> {
             next_level_use: Default::default(),
             old_and_new_field_types: None,
             execution_error: None,
+            past: Default::default(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::analyzer::Analyzer;
 use crate::expressions::params::Params;
 use crate::query::Query;
+use crate::relations::past::PastAccess;
 use redoubt_catalog::rows::PgOperator;
 use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::{PgError, PgResult, code};
@@ -37,6 +38,7 @@ impl<'a> AnalyzeContext<'a> {
             next_level_use: Default::default(),
             old_and_new_field_types: None,
             execution_error: None,
+            past: Default::default(),
         }
     }
 }
@@ -47,7 +49,9 @@ impl<'a> AnalyzeContext<'a> {
 /// Returns PostgreSQL's errors, with positions in the statement's text, or `0A000` for an unimplemented feature.
 pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
     let mut analyzer = context.into_analyzer();
-    let query = analyzer.analyze_and_rewrite(stmt)?;
+    analyzer.past.access = PastAccess::Allowed;
+    let query = analyzer.analyze_and_rewrite(stmt);
+    let query = analyzer.past.read_error.map_or(query, Err)?;
     analyzer.execution_error.map_or(Ok((query, analyzer.params)), Err)
 }
 
@@ -60,6 +64,7 @@ pub fn analyze_unexecuted_statement(
     context: AnalyzeContext<'_>,
 ) -> PgResult<(Query, Params)> {
     let mut analyzer = context.into_analyzer();
+    analyzer.past.access = PastAccess::Deferred;
     Ok((analyzer.analyze_and_rewrite(stmt)?, analyzer.params))
 }
 

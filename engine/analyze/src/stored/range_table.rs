@@ -218,6 +218,7 @@ impl StoredEntry {
             RteKind::Function { functions, with_ordinality } => {
                 StoredRteKind::Function { functions: functions.clone(), with_ordinality: *with_ordinality }
             }
+            RteKind::Past(_) => return Err(crate::past_in_definition_error()),
             RteKind::Values(rows) => StoredRteKind::Values(rows.clone()),
             &RteKind::Cte { ref name, levels_up, index, self_reference, .. } => {
                 StoredRteKind::Cte { name: name.clone(), levels_up, index, self_reference }

@@ -127,7 +127,7 @@ fn write_entry(out: &mut String, index: usize, entry: &RangeTblEntry, depth: usi
         text.push_str(" lateral");
     }
     match &entry.kind {
-        RteKind::Relation { .. } => write_line(out, depth, &text),
+        RteKind::Relation { .. } | RteKind::Past(_) => write_line(out, depth, &text),
         RteKind::Subquery(inner) => {
             write_line(out, depth, &text);
             write_query(out, inner, depth + 1);

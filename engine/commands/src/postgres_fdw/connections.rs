@@ -14,7 +14,7 @@ use redoubt_txn::Isolation;
 use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Weak};
 
-/// One session's connections to other servers, for `postgres_fdw` and `dblink`.
+/// One session's connections to other servers, for `postgres_fdw`, `dblink` and queries of the past.
 #[derive(Default)]
 pub struct RemoteConnections {
     /// The connections of `postgres_fdw`. The one that ran the latest statement is last.
@@ -22,6 +22,7 @@ pub struct RemoteConnections {
     cursor_counter: Cell<u64>,
     /// The `dblink` connections, which are independent of local transactions.
     pub dblink_connections: crate::dblink::DblinkConnections,
+    pub(crate) past_connections: crate::past::PastConnections,
 }
 
 struct FdwConnection {
@@ -58,12 +59,18 @@ impl RemoteConnections {
     /// # Errors
     /// Returns the reason why the session cannot move.
     pub fn check_session_may_move(&self) -> Result<(), &'static str> {
-        let RemoteConnections { dblink_connections, fdw_connections: _, cursor_counter: _ } = self;
+        let RemoteConnections {
+            dblink_connections,
+            fdw_connections: _,
+            cursor_counter: _,
+            past_connections: _,
+        } = self;
         if dblink_connections.is_empty() { Ok(()) } else { Err("dblink connection") }
     }
 
     /// Commits the remote transactions on all servers. Called just before the local commit.
     pub fn commit(&self) -> PgResult<()> {
+        self.past_connections.close_all();
         let mut all = self.fdw_connections.borrow_mut();
         all.iter_mut().try_for_each(|connection| connection.remote().map(drop))?;
         for connection in all.iter_mut().filter(|connection| connection.transaction_depth > 0) {
@@ -80,6 +87,9 @@ impl RemoteConnections {
     /// Commits or rolls back the remote subtransactions nested deeper than `level`. Level 0 rolls back the whole
     /// transaction.
     pub fn end_subtransaction_level(&self, level: usize, commits: bool) {
+        if level == 0 {
+            self.past_connections.close_all();
+        }
         let mut all = self.fdw_connections.borrow_mut();
         for connection in all.iter_mut().filter(|connection| connection.transaction_depth > level) {
             let sql = match (level, commits) {

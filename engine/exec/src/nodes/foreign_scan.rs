@@ -2,7 +2,7 @@
 //! store, unless the remote query's parameters may have changed.
 
 use crate::exec::Exec;
-use crate::foreign::{ForeignScanProgress, ForeignScanRequest, RemoteCursor, permission_for_range};
+use crate::foreign::{ForeignScanProgress, ForeignScanRequest, PastScan, RemoteCursor, permission_for_range};
 use crate::node::Node;
 use crate::spill::tuple_store::TupleStore;
 use crate::table::whole_row_value;
@@ -20,11 +20,13 @@ const ROW_ID_COLUMN_COUNT: usize = 2;
 
 pub(crate) struct ForeignScanState {
     id: NodeId,
-    /// The rows fetched so far, or `None` before the scan starts. Rows of a remote query are stored as text.
+    /// The rows fetched so far, or `None` before the scan starts. Rows of `postgres_fdw` are stored as text.
     rows: Option<TupleStore>,
     cursor: Option<RemoteCursor>,
     progress: ForeignScanProgress,
     next_row: usize,
+    /// Whether the stored rows have values instead of text, as those of the past do.
+    has_parsed_rows: bool,
 }
 
 impl ForeignScanState {
@@ -35,6 +37,7 @@ impl ForeignScanState {
             cursor: None,
             progress: ForeignScanProgress::MayHaveMoreRows,
             next_row: 0,
+            has_parsed_rows: false,
         }
     }
 
@@ -67,7 +70,9 @@ impl ForeignScanState {
             user,
             statement,
             modifying_command: node.modifying_command,
+            past: past_scan(x.plan, node),
         };
+        self.has_parsed_rows = read.past.is_some();
         let rows = self.rows.get_or_insert_with(|| TupleStore::new(&ctx.storage.work_limits, width));
         self.progress =
             ctx.storage.session_interface.read_foreign_rows(&read, &mut self.cursor, &mut |row| {
@@ -102,13 +107,14 @@ impl Node for ForeignScanState {
             return Ok(false);
         }
         self.next_row += 1;
-        let stored = rows.row(position)?;
+        let (stored, is_parsed) = (rows.row(position)?, self.has_parsed_rows);
         match (&node.table_columns, columns) {
             (Some(table), None) => write_row_slots(x, table, stored)?,
             (Some(table), Some(columns)) => {
                 let mut row = vec![Datum::Null; x.plan.ranges[table.rt_index].column_types.len()];
                 for (column, text) in columns.iter().zip(stored) {
-                    row[column.column_index] = parse_remote_value(x, column, text)?;
+                    row[column.column_index] =
+                        if is_parsed { text.clone() } else { parse_remote_value(x, column, text)? };
                 }
                 if node.modifying_command.is_some() {
                     row.extend_from_slice(&stored[columns.len()..]);
@@ -118,8 +124,11 @@ impl Node for ForeignScanState {
             (None, _) => {
                 for (column, text) in columns.into_iter().flatten().zip(stored) {
                     // The NULL of an outer join is not subject to a domain's constraints.
-                    let value =
-                        if text.is_null() { Datum::Null } else { parse_remote_value(x, column, text)? };
+                    let value = if is_parsed || text.is_null() {
+                        text.clone()
+                    } else {
+                        parse_remote_value(x, column, text)?
+                    };
                     x.set(column.slot.expect("a column without a table has a slot"), value);
                 }
             }
@@ -139,10 +148,18 @@ impl Node for ForeignScanState {
 }
 
 fn table_oid_and_desc(plan: &Plan, range: usize) -> (Oid, &TupleDesc) {
-    let RangeKind::Relation { relid, desc, .. } = &plan.ranges[range].kind else {
-        unreachable!("a foreign scan reads tables")
-    };
-    (*relid, desc)
+    match &plan.ranges[range].kind {
+        RangeKind::Relation { relid, desc, .. } => (*relid, desc),
+        RangeKind::Past(table) => (0, &table.desc),
+        _ => unreachable!("a foreign scan reads tables"),
+    }
+}
+
+fn past_scan<'a>(plan: &'a Plan, node: &ForeignScan) -> Option<PastScan<'a>> {
+    let RangeKind::Past(table) = &plan.ranges[node.source.table_rt_indexes()[0]].kind else { return None };
+    let columns = node.remote_query.as_ref()?.columns.iter();
+    let column_types = columns.map(|column| plan.ranges[column.rt_index].column_types[column.column_index]);
+    Some(PastScan { table, column_types: column_types.collect() })
 }
 
 /// Evaluates the parameters of a remote query.

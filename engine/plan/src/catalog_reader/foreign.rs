@@ -31,6 +31,7 @@ impl RemoteTable {
         Ok(Some(RemoteTable {
             relid: relation.oid,
             server: server.oid,
+            past: None,
             name: format!("{}.{}", quote_remote_name(schema.unwrap_or_default()), quote_remote_name(name)),
             columns: columns
                 .map(|(row, column)| {

@@ -1,7 +1,7 @@
 //! The services that the planner needs from the session and from storage.
 
 use super::{PlannerCache, SampledTable};
-use crate::foreign::RemoteStatement;
+use crate::foreign::{RemoteStatement, RemoteTable};
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, ScalarFn, SrfFn};
@@ -38,7 +38,12 @@ pub trait PlannerHost {
     ///
     /// # Errors
     /// Fails if the connection or the remote statement fails.
-    fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String>;
+    fn query_remote_value(
+        &self,
+        table: &RemoteTable,
+        user: Oid,
+        statement: RemoteStatement<'_>,
+    ) -> PgResult<String>;
 
     /// Returns the number of pages of a relation that has storage.
     ///

@@ -329,6 +329,11 @@ impl Explainer<'_> {
                 }
                 None => (quote_identifier(alias).to_string(), alias.clone()),
             },
+            RangeKind::Past(table) => {
+                words.push(("Relation Name", Property::Text(table.name.to_string())));
+                let name = ObjectName { schema: table.schema.clone(), name: table.name.clone() };
+                self.display_and_plain_name(name, &mut words)
+            }
             RangeKind::Cte(number) | RangeKind::WorkTable(number) => {
                 let cte = self.plan.ctes.get(*number).and_then(Option::as_ref);
                 let cte = cte.map_or_else(|| alias.clone(), |cte| cte.name.to_string());

@@ -87,7 +87,12 @@ fn tree_shape(builder: &Builder<'_>, tree: &JoinTree) -> String {
 struct StoragelessHost(RefCell<PlannerCache>);
 
 impl PlannerHost for StoragelessHost {
-    fn query_remote_value(&self, _: Oid, _: Oid, _: crate::foreign::RemoteStatement<'_>) -> PgResult<String> {
+    fn query_remote_value(
+        &self,
+        _: &crate::foreign::RemoteTable,
+        _: Oid,
+        _: crate::foreign::RemoteStatement<'_>,
+    ) -> PgResult<String> {
         unreachable!("the fixture has no foreign table")
     }
 

@@ -168,6 +168,8 @@ pub(crate) enum BaseRelKind {
     InheritanceTree {
         members: Vec<usize>,
     },
+    /// A table of the past, with its estimated number of rows.
+    Past(f64),
     Subquery(Rc<PlannedLevel>),
     Function,
     Values {

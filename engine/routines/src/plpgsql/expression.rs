@@ -303,6 +303,7 @@ impl Expression {
             oids,
             Arc::new(VariableNames { names, conflict_resolution: self.variable_conflict, transition_tables }),
         )
+        .with_bound_values(&self.parameter_values(machine))
     }
 
     /// Resolves an argument of CALL to a variable, so that an output parameter can be assigned to it.

@@ -80,8 +80,11 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
             }
             continue;
         };
-        let (mut query, params) =
-            analyze_unexecuted_statement(dml, context(params.clone())).map_err(in_body)?;
+        let (mut query, params) = match analyze_unexecuted_statement(dml, context(params.clone())) {
+            // The columns of a table of the past are known only when the function runs.
+            Err(error) if redoubt_analyze::is_moment_unknown_error(&error) => continue,
+            analyzed => analyzed.map_err(in_body)?,
+        };
         if at == last {
             check_result(&mut query, &shape, &declared, context(params)).map_err(in_body)?;
         }

@@ -284,6 +284,7 @@ impl SqlFunction {
         callers: Option<&Snapshot>,
         (dml, statement): (&DmlStatement, &BodyStatement),
         is_last: bool,
+        args: &[Datum],
     ) -> PgResult<(Arc<Plan>, OutputDescription, StatementScope<'s>)> {
         // As in PostgreSQL, USAGE on schemas is only checked the first time that a statement calls the function.
         let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.proc_row.oid));
@@ -302,7 +303,7 @@ impl SqlFunction {
         let mut output: OutputDescription = (Arc::new([]), ResultShape::Void);
         let options = PlanOptions { has_checked_schema_usage: is_checked, ..PlanOptions::for_routine(None) };
         let analyze = |scope: &StatementScope<'_>| {
-            let mut analyzed = scope.analyze(dml, self.params.clone(), &options)?;
+            let mut analyzed = scope.analyze(dml, self.params.clone().with_bound_values(args), &options)?;
             if is_last {
                 // The result's row type may have changed while the statement was waiting for its locks.
                 let shape = self.result_shape.with_current_columns(&scope.catalog())?;
@@ -523,7 +524,7 @@ fn run_statement(
         }
         false => Some(&env.scope.snapshot),
     };
-    let (plan, (columns, shape), scope) = function.plan(env.scope, callers, statement, is_last)?;
+    let (plan, (columns, shape), scope) = function.plan(env.scope, callers, statement, is_last, args)?;
     let plan = &plan;
     if callers.is_some() && !plan.read_only {
         let tag = match plan.command {

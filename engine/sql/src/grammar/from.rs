@@ -123,12 +123,28 @@ impl Cursor<'_> {
             return self.fail_unexpected_nth(1);
         }
         let mut relation = self.parse_relation_expr()?;
+        // In PostgreSQL only a locking clause or READ ONLY can follow this FOR, so no valid statement is affected.
+        if self.at_seq(&["for", "system_time", "as", "of"]) {
+            return self.parse_past_relation(relation);
+        }
         relation.alias = self.parse_optional_alias()?;
         let sample = match self.at("tablesample") {
             true => Some(Box::new(self.parse_table_sample()?)),
             false => None,
         };
         Ok(TableRef::Relation { relation, sample })
+    }
+
+    /// Parses `FOR SYSTEM_TIME AS OF moment [alias]`.
+    fn parse_past_relation(&mut self, mut relation: RelationName) -> PgResult<TableRef> {
+        let pos = self.pos();
+        ["for", "system_time", "as", "of"].into_iter().try_for_each(|word| self.expect(word))?;
+        let moment = self.parse_expr()?;
+        relation.alias = self.parse_optional_alias()?;
+        if self.at("tablesample") {
+            return Err(PgError::unsupported("TABLESAMPLE with FOR SYSTEM_TIME AS OF").at(Some(self.pos())));
+        }
+        Ok(TableRef::Past(Box::new(PastRelation { relation, moment, pos })))
     }
 
     fn parse_subquery(&mut self, query: Query, lateral: bool, pos: usize) -> PgResult<TableRef> {

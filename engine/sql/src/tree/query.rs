@@ -208,9 +208,19 @@ pub struct ColumnDefinition {
 #[derive(Clone, Debug)]
 pub enum TableRef {
     Relation { relation: RelationName, sample: Option<Box<TableSample>> },
+    Past(Box<PastRelation>),
     Subquery { lateral: bool, query: Box<Query>, alias: Option<Alias>, pos: usize },
     Function(Box<TableFunction>),
     Join(Box<Join>),
+}
+
+/// `relation FOR SYSTEM_TIME AS OF moment [alias]`.
+#[derive(Clone, Debug)]
+pub struct PastRelation {
+    pub relation: RelationName,
+    pub moment: Expr,
+    /// The position of FOR.
+    pub pos: usize,
 }
 
 /// Functions in FROM.

@@ -255,6 +255,10 @@ pub fn format_table_ref(t: &TableRef) -> String {
             });
             format!("{only}{}{}{sample}", relation.name.to_dotted_string(), format_alias(&relation.alias))
         }
+        TableRef::Past(past) => {
+            let table = TableRef::Relation { relation: past.relation.clone(), sample: None };
+            format!("{} as of {}", format_table_ref(&table), format_expr(&past.moment))
+        }
         TableRef::Subquery { lateral, query: q, alias: a, .. } => {
             format!("{}{{{}}}{}", if *lateral { "lateral " } else { "" }, format_query(q), format_alias(a))
         }

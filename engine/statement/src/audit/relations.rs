@@ -18,8 +18,9 @@ pub(super) fn plan_audit_entries(scope: &StatementScope<'_>, plan: &Plan) -> PgR
     let by_relation = settings.bool(Parameter::PgauditLogRelation);
     let (mut entries, mut has_relation) = (Vec::new(), false);
     for used in plan.permissions.iter().filter(|used| used.perms.0 != 0) {
-        has_relation = true;
+        // A table of the past may have been dropped.
         let Some(relation) = catalog.relation_by_oid(used.relid)? else { continue };
+        has_relation = true;
         if relation.namespace == PG_CATALOG && !settings.bool(Parameter::PgauditLogCatalog) {
             continue;
         }

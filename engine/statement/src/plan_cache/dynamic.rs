@@ -190,7 +190,11 @@ impl<'s> Transaction<'s> {
         let (dml, options) = (statement.dml(), statement.plan_options(param_values));
         let mut columns = None;
         let planned = self.run_pipeline(new_scope, &options, |scope| {
-            let analyzed = scope.analyze(&dml, statement.params.clone(), &options)?;
+            let analyzed = scope.analyze(
+                &dml,
+                statement.params.clone().with_bound_values(statement.values),
+                &options,
+            )?;
             columns = Some(analyzed.result_columns());
             Ok(analyzed)
         })?;

@@ -78,7 +78,8 @@ impl EvictedPlan {
             return Ok(None);
         }
         let recording = scope.catalog().start_recording();
-        let Ok(planned) = propagate_transient_error(tx.without_notices(plan))? else { return Ok(None) };
+        let (planned, reads_past) = tx.state.modes.past_reads.watch(|| tx.without_notices(plan));
+        let (Ok(planned), false) = (propagate_transient_error(planned)?, reads_past) else { return Ok(None) };
         let Some(made_under) = PlanConditions::from_recording(scope, recording) else { return Ok(None) };
         let mut cached = CachedPlan::new(scope, made_under, planned).for_prepared_statement();
         *cached.custom_plan_stats.get_mut() = self.custom_plan_stats;

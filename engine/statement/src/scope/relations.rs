@@ -116,7 +116,9 @@ impl SessionInterface for StatementScope<'_> {
         cursor: &mut Option<redoubt_exec::RemoteCursor>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress> {
-        if self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table") {
+        if read.past.is_none()
+            && self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table")
+        {
             let message = "access to non-system foreign table is restricted";
             return Err(PgError::new(redoubt_error::code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }

@@ -6,7 +6,7 @@ use crate::join::JoinType;
 use crate::range::RangeKind;
 use redoubt_analyze::query::{CommandType, Expr};
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, io, quote_literal};
+use redoubt_functions::{Datum, io, quote_literal, types};
 
 type Properties = Vec<(&'static str, Property)>;
 
@@ -33,6 +33,10 @@ impl Explainer<'_> {
                 list.extend(self.foreign_file(range)?.map(|name| ("Foreign File", name)))
             }
             _ => list.push(("Relations", self.describe_relations(&scan.source)?)),
+        }
+        if let RangeKind::Past(table) = &self.plan.ranges[scan.source.table_rt_indexes()[0]].kind {
+            let moment = Datum::TimestampTz(table.moment_us);
+            list.push(("As Of", io::output_string(&moment, types::TIMESTAMPTZ, self.context.env)?));
         }
         if let Some(query) = scan.remote_query.as_ref().filter(|_| self.options.verbose) {
             list.push(("Remote SQL", self.remote_sql(query)?));

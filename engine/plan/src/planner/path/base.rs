@@ -72,6 +72,7 @@ impl LevelPlanner<'_, '_> {
                 let (query, is_barrier) = (std::mem::take(&mut **query), entry.security_barrier);
                 BaseRelKind::Subquery(Rc::new(self.push_down_and_plan_subquery(base, query, is_barrier)?))
             }
+            RteKind::Past(table) => BaseRelKind::Past(table.estimated_rows),
             RteKind::Function { .. } => BaseRelKind::Function,
             RteKind::Values(rows) => BaseRelKind::Values { row_count: rows.len() },
             RteKind::Cte { index, self_reference, outer_references: outer, .. } => {
@@ -210,6 +211,7 @@ impl LevelPlanner<'_, '_> {
                 }
             }
             BaseRelKind::Undetermined => {}
+            BaseRelKind::Past(rows) => base.tuples = clamp_rows(*rows),
             BaseRelKind::Values { row_count } => base.tuples = *row_count as f64,
             BaseRelKind::Cte { cte_index, is_work_table } => {
                 let state = &self.builder.ctes[*cte_index];
@@ -266,6 +268,7 @@ impl LevelPlanner<'_, '_> {
             BaseRelKind::Undetermined => {
                 return Err(PgError::internal("a relation is opened before it is scanned"));
             }
+            BaseRelKind::Past(_) => return Err(PgError::internal("the past has only remote paths")),
             BaseRelKind::InheritanceTree { .. } => {
                 return Err(PgError::internal("a tree is scanned table by table"));
             }

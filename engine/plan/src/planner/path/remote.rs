@@ -1,4 +1,4 @@
-//! Paths that a remote server computes for `postgres_fdw`.
+//! Paths that a remote server computes for `postgres_fdw`, or a clone for FOR SYSTEM_TIME AS OF.
 //!
 //! A remote path holds its query as SQL clauses. A scan starts the query, and a join, a grouping, a sort and a limit
 //! each extend it.
@@ -8,6 +8,7 @@ mod estimate;
 mod grouping;
 mod join;
 mod order;
+mod past;
 pub(crate) mod sql;
 
 use crate::builder::Builder;
@@ -102,18 +103,20 @@ impl RemotePath {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Makes the paths of a table of `postgres_fdw`. Returns `None` for any other relation.
+    /// Makes the paths of a table of `postgres_fdw` or of the past. Returns `None` for any other relation.
     pub(crate) fn remote_scan_paths(
         &mut self,
         range: usize,
         clauses: &[Rc<Clause>],
     ) -> PgResult<Option<Vec<Rc<Path>>>> {
-        let RangeKind::Relation { relid, relkind: RelKind::ForeignTable, .. } =
-            self.builder.ranges[range].kind
-        else {
-            return Ok(None);
+        let table = match &self.builder.ranges[range].kind {
+            RangeKind::Relation { relid, relkind: RelKind::ForeignTable, .. } => {
+                self.builder.ctx.catalog.remote_table(*relid)?
+            }
+            RangeKind::Past(table) => Some(RemoteTable::from_past(table)),
+            _ => None,
         };
-        let Some(table) = self.builder.ctx.catalog.remote_table(relid)? else { return Ok(None) };
+        let Some(table) = table else { return Ok(None) };
         let is_parameterized = table.uses_remote_estimate && self.from_rels.contains(range);
         self.builder.remote_tables.insert(range, Rc::new(table));
         let whole = Rc::new(self.remote_scan_path(range, clauses, &RelSet::new())?);
@@ -153,7 +156,9 @@ impl LevelPlanner<'_, '_> {
                 && visit::any_node(&clause.expr, &mut |node, _| {
                     node_can_fail(node) && references_any_range(node, &remote.table_relids)
                 });
-            match none_if_not_shippable(remote.deparser(self.builder, &locals).deparse_expr(&clause.expr))? {
+            let deparser = remote.deparser(self.builder, &locals);
+            let sql = none_if_not_shippable(deparser.deparse_expr(&clause.expr))?;
+            match sql.or_else(|| deparser.deparse_past_equality(&clause.expr)) {
                 Some(sql) if may_go_first(clause) && !is_guarded => {
                     remote.conditions.push(sql);
                     remote.pushed_clauses.push(clause.clone());

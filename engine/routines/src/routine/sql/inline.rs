@@ -8,7 +8,7 @@ use crate::routine::cache::CallSignature;
 use crate::routine::result::ResultShape;
 use crate::routine::search_path::fixed_search_path;
 use redoubt_analyze::query::{Call, ColumnType, CommandType, Query};
-use redoubt_analyze::{AnalyzeContext, analyze_statement};
+use redoubt_analyze::{AnalyzeContext, analyze_statement, is_moment_unknown_error};
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{Attribute, TupleDesc};
 use redoubt_sql::tree::DmlStatement;
@@ -54,7 +54,10 @@ pub fn body_to_inline(
             search_path: path.as_deref().unwrap_or(env.search_path),
             params: function.params.clone(),
         };
-        let (mut query, _) = analyze_statement(dml, context())?;
+        let (mut query, _) = match analyze_statement(dml, context()) {
+            Err(error) if is_moment_unknown_error(&error) => return Ok(None),
+            analyzed => analyzed?,
+        };
         if query.command != CommandType::Select || query.rule_queries.is_some() {
             return Ok(None);
         }

@@ -11,7 +11,7 @@ use crate::range::RangeKind;
 use redoubt_analyze::query::{Aggregate, AttributeKind, Call, CallForm, Expr, Var};
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Oid, builtin_type, quote_identifier, types};
+use redoubt_functions::{Oid, builtin_type, collation, quote_identifier, types};
 
 /// The OIDs of the built-in objects that are in `pg_catalog` on every server.
 pub(super) const BUILTIN_OIDS: std::ops::Range<Oid> = 1..10_000;
@@ -216,8 +216,16 @@ impl Deparser<'_> {
         if expr.ty().collation == 0 {
             return self.deparse_expr(expr);
         }
-        shippable_if(self.builder.orders_by_code_point(collation))?;
-        Ok(ParameterizedSql::new("(").append(&self.deparse_expr(expr)?).append_text(" COLLATE \"C\")"))
+        // A clone of the past has this database's collation, and so have its indexes.
+        let name = if collation == collation::DEFAULT_OID && self.reads_past() {
+            "default"
+        } else {
+            shippable_if(self.builder.orders_by_code_point(collation))?;
+            "C"
+        };
+        Ok(ParameterizedSql::new("(")
+            .append(&self.deparse_expr(expr)?)
+            .append_text(&format!(" COLLATE \"{name}\")")))
     }
 
     fn deparse_column(self, var: &Var) -> ShippingResult {

@@ -63,11 +63,8 @@ pub(super) fn remote_estimate(
     }
     texts.push(text);
     let statement = RemoteStatement { sql_fragments: &texts, values, uses_cursor: false };
-    let line = builder.ctx.catalog.query_remote_value(
-        remote.first_table.relid,
-        remote.user_mapping_role,
-        statement,
-    )?;
+    let line =
+        builder.ctx.catalog.query_remote_value(&remote.first_table, remote.user_mapping_role, statement)?;
     let invalid = || PgError::new(code::PROTOCOL_VIOLATION, "the remote server's plan has no estimate");
     parse_estimate(&line).map(Some).ok_or_else(invalid)
 }

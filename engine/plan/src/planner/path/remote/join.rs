@@ -65,8 +65,8 @@ impl LevelPlanner<'_, '_> {
             return Err(NotShippable::MustEvaluateLocally);
         };
         shippable_if(
-            (left.first_table.server, left.user_mapping_role)
-                == (right.first_table.server, right.user_mapping_role),
+            left.first_table.has_same_server(&right.first_table)
+                && left.user_mapping_role == right.user_mapping_role,
         )?;
         // A side's own conditions may go into ON unless the join preserves that side's rows.
         let both = [&left.conditions[..], &right.conditions[..]].concat();

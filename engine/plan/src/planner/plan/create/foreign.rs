@@ -7,7 +7,6 @@ use crate::node::{NodeId, NodeKind, PlanNode};
 use crate::planner::level::Level;
 use crate::planner::path::remote::RemotePath;
 use crate::planner::path::remote::sql::ParameterizedSql;
-use crate::range::RangeKind;
 use redoubt_analyze::query::{Expr, LockStrength, LockWait};
 use redoubt_analyze::visit;
 use redoubt_catalog::RelKind;
@@ -103,7 +102,7 @@ impl Builder<'_> {
 
     /// The positions of a table's columns that have not been dropped.
     pub(crate) fn undropped_columns(&self, range: usize) -> Vec<usize> {
-        let RangeKind::Relation { desc, .. } = &self.ranges[range].kind else { return Vec::new() };
+        let Some(desc) = self.ranges[range].kind.table_desc() else { return Vec::new() };
         (0..desc.len()).filter(|index| !desc.attrs[*index].dropped).collect()
     }
 

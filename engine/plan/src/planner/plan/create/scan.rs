@@ -102,6 +102,7 @@ impl Builder<'_> {
     pub(super) fn new_scan_columns(&self, rt_index: usize) -> PgResult<ScanColumns> {
         match self.ranges[rt_index].kind {
             RangeKind::Relation { relid, .. } => Ok(ScanColumns { rt_index, relid, ..Default::default() }),
+            RangeKind::Past(_) => Ok(ScanColumns { rt_index, ..Default::default() }),
             _ => Err(PgError::internal("a table scan needs a table")),
         }
     }
