@@ -109,6 +109,7 @@ impl Session {
             if has_actions { ddl::run_on_commit_actions(self.tx()) } else { Ok(()) }
         });
         let ready = ready.and_then(|()| self.tx().check_statements_ended());
+        let ready = ready.and_then(|()| self.check_moment_is_unchanged());
         let ready = ready.and_then(|()| self.record_origin_progress());
         let ready = ready.and_then(|()| match self.foreign_connections.has_remote_transaction() {
             true => self.tx().txn().wait_for_observed_commits(),

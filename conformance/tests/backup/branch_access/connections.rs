@@ -1,13 +1,21 @@
 //! Tests the names of branches in a login, authentication, TLS and cancel requests.
 
 use super::Parent;
-use crate::{DataDir, wait_until};
+use crate::{DataDir, run_redoubt, wait_until};
 use redoubt_conformance::raw_client::{RawClient, encode_packet, encode_startup};
 use redoubt_conformance::{PsqlSession, openssl_path};
 use std::process::Command;
 
 const WHERE_AM_I: &str = "SELECT current_user, current_database(), current_setting('redoubt.branch')";
 const CANCEL_REQUEST_CODE: u32 = 80_877_102;
+const PROTOCOL_3_2: u32 = 3 << 16 | 2;
+const COUNT_SLEEPERS: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+
+fn send_cancel_request(port: u16, key: &[u8]) {
+    let mut request = RawClient::connect(port);
+    request.send_bytes(&encode_packet(CANCEL_REQUEST_CODE, key));
+    request.read_until_closed();
+}
 
 #[test]
 fn a_suffix_or_an_option_names_the_branch() {
@@ -121,17 +129,12 @@ fn the_parent_forwards_cancel_requests_and_ends_sessions() {
     let mut client = RawClient::connect(parent.server.port);
     client.send_bytes(&encode_startup(b"user\0postgres@b\0database\0postgres\0\0"));
     let key = client.read_until_ready().into_iter().find(|message| message.kind == b'K').expect("a key").body;
-    let sleepers =
-        || parent.run_as("postgres@b", "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
+    let sleepers = || parent.run_as("postgres@b", COUNT_SLEEPERS);
     let start_sleeping = |client: &mut RawClient| {
         client.send(b'Q', b"SELECT pg_sleep(600)\0");
         wait_until("the statement runs", || sleepers() == "1");
     };
-    let cancel = |key: &[u8]| {
-        let mut request = RawClient::connect(parent.server.port);
-        request.send_bytes(&encode_packet(CANCEL_REQUEST_CODE, key));
-        request.read_until_closed();
-    };
+    let cancel = |key: &[u8]| send_cancel_request(parent.server.port, key);
     start_sleeping(&mut client);
     cancel(&[&key[..7], &[!key[7]]].concat());
     assert_eq!(sleepers(), "1");
@@ -146,6 +149,38 @@ fn the_parent_forwards_cancel_requests_and_ends_sessions() {
     parent.run(&format!("SELECT pg_terminate_backend({pid})"));
     client.read_until_closed();
     wait_until("the statement has ended", || sleepers() == "0");
+}
+
+#[test]
+fn a_branch_is_reached_through_readers_and_after_a_switchover() {
+    let parent = Parent::start(&[
+        "--processes",
+        "--readers=1",
+        "--postgres-version=18",
+        "redoubt.writer_lease_ms=60s",
+    ]);
+    parent.create_open_branch("b");
+    parent.run_as("postgres@b", "CREATE TABLE t (v int)");
+    let reader_port = parent.server.port + 1;
+    wait_until("the reader serves", || {
+        parent.try_as(&format!("postgres port={reader_port}"), "SELECT pg_is_in_recovery()").as_deref()
+            == Ok("t")
+    });
+    parent.run_as(&format!("postgres@b port={reader_port}"), "INSERT INTO t VALUES (1)");
+
+    let mut client = RawClient::connect(parent.server.port);
+    client.send_bytes(&encode_packet(PROTOCOL_3_2, b"user\0postgres@b\0database\0postgres\0\0"));
+    let key = client.read_until_ready().into_iter().find(|message| message.kind == b'K').expect("a key").body;
+    assert_eq!(key.len(), 36);
+    client.send(b'Q', b"SELECT pg_sleep(600)\0");
+    wait_until("the statement runs", || parent.run_as("postgres@b", COUNT_SLEEPERS) == "1");
+    send_cancel_request(reader_port, &key);
+    assert!(client.read_until_ready().iter().any(|message| message.error_text().starts_with("57014")));
+
+    client.query("BEGIN; INSERT INTO t VALUES (2)");
+    run_redoubt(&["ctl", "failover"], &parent.server.dir).expect("a switchover");
+    client.read_until_closed();
+    parent.expect("postgres@b", "TABLE t", "1");
 }
 
 #[test]

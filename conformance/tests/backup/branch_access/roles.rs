@@ -116,6 +116,18 @@ fn roles_of_the_branch_give_nobody_what_the_parent_has_taken() {
 }
 
 #[test]
+fn a_branch_follows_the_roles_of_rds() {
+    let parent = Parent::start(&[]);
+    parent.run("CREATE USER admin");
+    parent.create_open_branch("b");
+    parent.run("GRANT rds_superuser TO admin");
+    parent.expect_error("admin@b", "TABLE pg_user_mapping", "permission denied");
+    parent.run_as("admin@b", "SELECT pg_stat_reset()");
+    parent.run("ALTER ROLE rds_superuser RESET ALL");
+    parent.expect_error("admin@b", "SELECT pg_stat_reset()", "permission denied");
+}
+
+#[test]
 fn an_old_directory_gets_the_predefined_roles() {
     let home = DataDir::new("old-roles");
     unpack(&old_directory("format-7-embedded"), home.0.parent().expect("a parent"), &[]).expect("unpacked");

@@ -124,6 +124,15 @@ impl Session {
         Ok(session)
     }
 
+    /// Refuses to commit a change to a moment, in case a function has made one in a read-only transaction.
+    #[inline]
+    pub(crate) fn check_moment_is_unchanged(&self) -> PgResult<()> {
+        if BranchMode::is_moment() && self.info.backend.top_xid().is_some() {
+            return self.check_not_in_recovery("a transaction that writes");
+        }
+        Ok(())
+    }
+
     /// Gives the session the restrictions of a reader's, which no statement can lift. Other sessions share the moment.
     fn become_read_only(&mut self) {
         self.may_have_login_triggers = false;

@@ -9,11 +9,11 @@ use crate::instance::Instance;
 use crate::login::{BOOTSTRAP_SUPERUSER, read_shared_catalogs};
 use crate::session::Session;
 use parking_lot::Mutex;
-use redoubt_catalog::CatalogView;
 use redoubt_catalog::ddl::{BRANCH_ROLE_OIDS, Ddl, MembershipOption, NewRole, truncate_name};
-use redoubt_catalog::rows::{PgAuthMembers, PgAuthid};
+use redoubt_catalog::rows::{PgAuthMembers, PgAuthid, PgDbRoleSetting};
+use redoubt_catalog::{CatalogView, RdsRole, index_oids as index};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::Oid;
+use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::UtilityStatement;
 use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::scope::StatementScope;
@@ -44,6 +44,8 @@ struct Role {
     can_log_in: bool,
     connection_limit: i32,
     valid_until_us: Option<i64>,
+    /// Whether the role has the meaning of its name on Amazon RDS, which a setting gives it.
+    is_rds_role: bool,
     /// The roles of which this one is a direct member.
     memberships: BTreeMap<Oid, Membership>,
 }
@@ -87,7 +89,7 @@ impl ParentRoles {
         let mut newest = NEWEST_ROLES.lock();
         let newer = newest.take().filter(|known| known.lsn > self.lsn);
         let parent = &newest.insert(newer.unwrap_or(self)).roles;
-        let steps = [free_names, copy_attributes, remove_memberships, add_memberships];
+        let steps = [free_names, copy_attributes, copy_rds_markers, remove_memberships, add_memberships];
         steps
             .into_iter()
             .try_for_each(|step| session.change_catalogs(|ddl| step(ddl, parent)))
@@ -124,6 +126,9 @@ pub(crate) fn role_change_notice(utility: &UtilityStatement) -> Option<PgError> 
 fn read_roles(catalog: CatalogView<'_>) -> PgResult<Roles> {
     let mut roles: Roles =
         catalog.scan::<PgAuthid>()?.iter().map(|row| (row.oid, Role::from_row(row))).collect();
+    for (oid, role) in &mut roles {
+        role.is_rds_role = RdsRole::from_name(&role.name).is_some() && catalog.has_rds_role_marker(*oid)?;
+    }
     for row in catalog.scan::<PgAuthMembers>()? {
         let Some(member) = roles.get_mut(&row.member) else { continue };
         let (inherit, set) = if Behavior::MembershipsByGrantor.is_enabled() {
@@ -188,8 +193,28 @@ fn copy_attributes(ddl: &Ddl<'_>, parent: &Roles) -> PgResult<()> {
     missing.into_iter().try_for_each(|oid| ddl.insert(&parent[&oid].to_row(oid)).map(drop))
 }
 
+/// Makes the same roles special as in the parent. The marker both gives rights and limits `pg_read_all_data`.
+fn copy_rds_markers(ddl: &Ddl<'_>, parent: &Roles) -> PgResult<()> {
+    let catalog = ddl.catalog_view();
+    for which in RdsRole::ALL {
+        let Some(row) = catalog.role_by_name(which.name())? else { continue };
+        let is_wanted = parent.get(&row.oid).is_some_and(|role| role.is_rds_role);
+        if is_branch_role(row.oid, parent) || catalog.has_rds_role_marker(row.oid)? == is_wanted {
+            continue;
+        }
+        let stored =
+            catalog.probe::<PgDbRoleSetting>(index::DB_ROLE_SETTING, &[0, row.oid].map(Datum::Oid))?;
+        let mut settings = Vec::from_iter(stored.into_iter().filter_map(|row| row.setconfig).flatten());
+        let prefix = format!("{}=", RdsRole::MARKER_SETTING);
+        settings.retain(|setting| !setting.starts_with(&prefix));
+        settings.extend(is_wanted.then(|| format!("{prefix}on").into()));
+        ddl.store_db_role_settings(0, row.oid, &settings)?;
+    }
+    Ok(())
+}
+
 impl Role {
-    /// Returns the role without its memberships.
+    /// Returns what a role's row says of it.
     fn from_row(row: &PgAuthid) -> Self {
         Role {
             name: row.rolname.to_string(),
@@ -198,6 +223,7 @@ impl Role {
             can_log_in: row.rolcanlogin,
             connection_limit: row.rolconnlimit,
             valid_until_us: row.rolvaliduntil,
+            is_rds_role: false,
             memberships: BTreeMap::new(),
         }
     }
@@ -247,7 +273,8 @@ fn is_harmless(member: Oid, branch_role: Oid, parent: &Roles, own: &Roles) -> bo
     let Some(held) = parent.get(&member) else { return false };
     let has_powers_of = |role: &Role| {
         let is_superuser = held.powers[0];
-        is_superuser || role.powers.iter().zip(held.powers).all(|(given, held)| held || !given)
+        is_superuser
+            || !role.is_rds_role && role.powers.iter().zip(held.powers).all(|(given, held)| held || !given)
     };
     let in_parent = reachable_roles(member, parent, |_| true);
     let reached = reachable_roles(branch_role, own, |oid| is_branch_role(oid, parent));

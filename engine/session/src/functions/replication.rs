@@ -11,6 +11,7 @@ use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{FLOAT4, INT4, INT8, INTERVAL, PG_LSN, TEXT, TIMESTAMPTZ, XID};
 use redoubt_functions::{CallContext, Datum, Interval, Oid, Rows};
+use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use std::time::Duration;
@@ -60,7 +61,8 @@ fn cluster_status(instance: &Instance, env: &Env<'_>) -> ClusterStatus {
 }
 
 fn require_recovery_in_progress(env: &Env<'_>) -> PgResult<()> {
-    if crate::cluster::in_recovery(env.tx.settings) {
+    // A session in the past is read-only like a reader's, but nothing is being replayed.
+    if crate::cluster::in_recovery(env.tx.settings) && !BranchMode::is_moment() {
         return Ok(());
     }
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
