@@ -47,7 +47,7 @@ export async function branchesPage({ about }) {
   const { branches, may_manage, may_read_past } = await ask('branches');
   return [section('Branches', table(branches, may_manage ? 'There are none.' : 'There are none that you may connect to.', {
     'Name': row => code(row.name),
-    'State': row => [row.state, row.has_init && chip('good', 'init script'), row.outside_access && chip('warn', 'outside access')],
+    'State': row => [`${row.state} `, row.has_init && chip('good', 'init script'), row.outside_access && chip('warn', 'outside access')],
     'Owner': row => row.owner,
     'Also open to': row => row.allowed_roles.join(', '),
     'Created': row => moment(row.created_s),

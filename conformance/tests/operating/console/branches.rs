@@ -25,3 +25,35 @@ fn a_manager_creates_resets_and_drops_a_branch() {
     console.request_as("ci", json!({ "ask": "drop_branch", "name": "b" }));
     assert_contains(&on_branch("TABLE t"), "branch \"b\" does not exist");
 }
+
+#[test]
+fn a_branch_does_not_inherit_the_history() {
+    let parent = Console::start_archived(&scratch_dir("branches").join("data"), "archive");
+    let has_event = |console: &Console| {
+        console.request_as("postgres", json!({ "ask": "events" })).to_string().contains("only-on-the-parent")
+    };
+    parent.server.psql("SELECT redoubt_snapshot('only-on-the-parent')");
+    wait(|| has_event(&parent));
+    // A restart makes sure that the event is in the volume.
+    let dir = parent.server.dir.clone();
+    assert_eq!(parent.server.stop(), Some(0));
+    let parent = Console::start_archived(&dir, "archive");
+    assert!(has_event(&parent));
+    parent.server.psql("SELECT redoubt_create_branch('b')");
+    assert_eq!(parent.server.stop(), Some(0));
+
+    // A branch has no console, so its directory is started as an ordinary server.
+    let folders = std::fs::read_dir(dir.join("branches")).expect("listed").flatten();
+    let data = folders.map(|folder| folder.path().join("data")).find(|data| data.exists()).expect("a branch");
+    let address = format!("127.0.0.1:{}", unused_port());
+    let options = [&format!("-credoubt.console_address={address}"), "-cunix_socket_directories="];
+    let branch = Console {
+        server: Server::start_with(&data, unused_port(), &options),
+        url: format!("http://{address}"),
+    };
+    assert_contains(
+        &branch.request_as("postgres", json!({ "ask": "events" })).to_string(),
+        "started as the writer",
+    );
+    assert!(!has_event(&branch));
+}
