@@ -60,7 +60,7 @@ impl Session {
 
 fn outcome(messages: &[Message]) -> Result<String, String> {
     if let Some(error) = messages.iter().find(|message| message.kind == b'E') {
-        let fields = [b'C', b'M', b'D', b'H'].into_iter().filter_map(|name| error.error_field(name));
+        let fields = "CMDH".bytes().filter_map(|name| error.error_field(name));
         return Err(Vec::from_iter(fields).join(" "));
     }
     if messages.last().is_none_or(|message| message.kind != b'Z') {
@@ -297,6 +297,24 @@ fn conditions_use_the_indexes_of_the_past() {
         past.run("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'FOR SYSTEM_TIME AS OF'")
             == "0"
     });
+}
+
+#[test]
+fn a_moment_from_before_a_major_upgrade_is_read_with_todays_functions() {
+    let home = DataDir::new("past-upgrade");
+    let (server, mut db) = start_with_past(&home, &[]);
+    db.run("CREATE TABLE t AS SELECT generate_series(-1, 2) AS a");
+    let moment = db.mark();
+    db.run("DROP TABLE t");
+    assert_eq!(server.stop(), Some(0));
+    run_redoubt(&["upgrade-postgres", "--to", "18"], &home.0).expect("upgraded");
+    let server = start(&home.0, &[]);
+    let mut db = Session { moment, ..Session::open(server.port) };
+    db.expect("SELECT a FROM t THEN_ WHERE erf(a) > 0 AND abs(a) = 1", "1");
+    db.expect("SELECT any_value(a) FROM t THEN_ WHERE a = 2", "2");
+    db.run("CREATE TABLE t (a int, b int GENERATED ALWAYS AS (a * 2) VIRTUAL); INSERT INTO t VALUES (3)");
+    db.mark();
+    db.expect("DROP TABLE t; SELECT * FROM t THEN_ WHERE b = 6", "3|6");
 }
 
 #[test]

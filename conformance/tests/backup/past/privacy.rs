@@ -49,6 +49,22 @@ fn the_past_needs_its_role_and_todays_privileges() {
          ALTER TABLE forced DISABLE ROW LEVEL SECURITY",
     );
 
+    check_other_roles(&mut db);
+    db.run("SET ROLE owner");
+    for table in ["salaries", "renamed", "moved", "columns", "was_secured", "is_secured"] {
+        db.expect(&format!("SELECT * FROM {table} THEN_"), "1|2|3");
+    }
+    db.expect_error("SELECT FROM forced THEN_", RESTRICTED);
+    db.expect_error("SELECT FROM pruned THEN_ WHERE a = 1", "0A000 calling function compare");
+    db.expect("RESET ROLE; SELECT * FROM forced THEN_, salaries THEN_ s", "1|2|3|1|2|3");
+
+    check_cached_statements(&mut db);
+    db.run("SELECT redoubt_create_branch('copy')");
+    db.client = RawClient::open_session_in_database(server.port, "postgres@copy");
+    db.expect_error("SELECT FROM open THEN_", "0A000 FOR SYSTEM_TIME AS OF on a branch");
+}
+
+fn check_other_roles(db: &mut Session) {
     db.run("SET ROLE outsider");
     db.expect_error("SELECT a FROM open THEN_", "pg_read_past");
     db.expect_error("SELECT a FROM open FOR SYSTEM_TIME AS OF '2001-01-01'", "pg_read_past");
@@ -78,19 +94,6 @@ fn the_past_needs_its_role_and_todays_privileges() {
     db.expect_error("UPDATE salaries SET a = b FROM columns THEN_", DENIED);
     db.expect_error("SELECT FROM was_secured THEN_", RESTRICTED);
     db.expect_error("SELECT FROM is_secured THEN_", RESTRICTED);
-
-    db.run("SET ROLE owner");
-    for table in ["salaries", "renamed", "moved", "columns", "was_secured", "is_secured"] {
-        db.expect(&format!("SELECT * FROM {table} THEN_"), "1|2|3");
-    }
-    db.expect_error("SELECT FROM forced THEN_", RESTRICTED);
-    db.expect_error("SELECT FROM pruned THEN_ WHERE a = 1", "0A000 calling function compare");
-    db.expect("RESET ROLE; SELECT * FROM forced THEN_, salaries THEN_ s", "1|2|3|1|2|3");
-
-    check_cached_statements(&mut db);
-    db.run("SELECT redoubt_create_branch('copy')");
-    db.client = RawClient::open_session_in_database(server.port, "postgres@copy");
-    db.expect_error("SELECT FROM open THEN_", "0A000 FOR SYSTEM_TIME AS OF on a branch");
 }
 
 /// A statement that has often succeeded fails as soon as a privilege is gone.

@@ -23,6 +23,8 @@ pub struct PastTable {
     /// The connection to the moment, which the tables of one statement share. Only the layer that opens it knows its
     /// type.
     pub connection: Arc<dyn Any + Send + Sync>,
+    /// If the moment is from before a major upgrade, the sorted OIDs of the built-in functions that it has.
+    pub older_functions: Option<Vec<Oid>>,
     /// The table's OID. Today's catalogs may not have it, and say nothing about the rows.
     pub relid: Oid,
     /// The name of its schema.

@@ -94,6 +94,11 @@ impl PastConnection {
         table.connection.clone().downcast().map_err(|_| PgError::internal("not a connection to the past"))
     }
 
+    /// Returns the major version of PostgreSQL that the cluster had at the moment.
+    pub(super) fn major_version(&self) -> PgResult<u32> {
+        Ok(self.0.lock().as_ref().ok_or_else(closed_error)?.remote.major_version)
+    }
+
     /// Runs statements on the clone. An error closes the connection, and cancels what the clone is still doing.
     pub(super) fn query(&self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
         let mut open = self.0.lock();

@@ -6,8 +6,9 @@ use redoubt_analyze::past_of_wrong_kind_error;
 use redoubt_analyze::query::{PastTable, PastTableRequest};
 use redoubt_catalog::acl::Privileges;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, io, quote_literal, types};
+use redoubt_functions::{Datum, Oid, io, quote_literal, types};
 use redoubt_statement::scope::StatementScope;
+use redoubt_version::PostgresVersion;
 
 /// Describes the table that had a name at a moment. It checks no privileges on the table.
 pub fn describe_table(
@@ -43,6 +44,7 @@ pub fn describe_table(
     let (desc, columns) = describe_columns(scope, &connection, relid, &moment)?;
     Ok(PastTable {
         moment_us,
+        older_functions: older_functions(&connection)?,
         connection,
         relid,
         schema: schema.into(),
@@ -55,6 +57,14 @@ pub fn describe_table(
         desc,
         columns,
     })
+}
+
+fn older_functions(connection: &PastConnection) -> PgResult<Option<Vec<Oid>>> {
+    if connection.major_version()? == PostgresVersion::current().major() {
+        return Ok(None);
+    }
+    let rows = connection.text_rows("SELECT oid FROM pg_proc WHERE oid < 10000 ORDER BY oid")?;
+    rows.iter().map(|[oid]| parse_number(oid)).collect::<PgResult<_>>().map(Some)
 }
 
 /// Returns the row of the relation that the name meant. An unqualified name is looked up in the schemas that then had

@@ -324,7 +324,7 @@ impl Deparser<'_> {
     fn function_name(self, oid: Oid) -> ShippingResult {
         let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotShippable::MustEvaluateLocally)?;
         shippable_if(oid != AGE_OF_TIMESTAMPTZ)?;
-        shippable_if(BUILTIN_OIDS.contains(&oid) && function.properties.is_immutable())?;
+        shippable_if(self.server_has_function(oid) && function.properties.is_immutable())?;
         Ok(ParameterizedSql::new(quote_remote_name(&function.name)))
     }
 
@@ -332,7 +332,7 @@ impl Deparser<'_> {
     fn deparse_arguments(self, call: &Call) -> ShippingResult<Vec<ParameterizedSql>> {
         let collation = call.input_collation;
         shippable_if(
-            BUILTIN_OIDS.contains(&call.proc_oid) && call.properties.is_immutable() && !call.returns_set,
+            self.server_has_function(call.proc_oid) && call.properties.is_immutable() && !call.returns_set,
         )?;
         shippable_if(self.builder.is_deterministic(collation))?;
         if let CallForm::Operator { oid, symbol } = &call.form {

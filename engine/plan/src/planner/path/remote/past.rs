@@ -1,10 +1,11 @@
 //! What a remote query may assume of a table of the past. Its server is a clone of this one, and its columns have
 //! exactly the declared types.
 
-use super::deparse::Deparser;
+use super::deparse::{BUILTIN_OIDS, Deparser};
 use super::sql::ParameterizedSql;
 use crate::foreign::{RemoteTable, quote_remote_name};
 use redoubt_analyze::query::{AttributeKind, CallForm, Expr, PastTable};
+use redoubt_functions::Oid;
 use std::sync::Arc;
 
 /// The cost of sending a query over the clone's Unix socket, and of planning it there.
@@ -38,6 +39,13 @@ impl Deparser<'_> {
     /// Whether the remote query reads the past.
     pub(super) fn reads_past(self) -> bool {
         self.tables.iter().all(|range| self.builder.remote_tables[&range].past.is_some())
+    }
+
+    /// Whether a function is built into the remote server. A moment from before a major upgrade lacks the newer ones.
+    pub(super) fn server_has_function(self, oid: Oid) -> bool {
+        let tables = self.tables.iter().filter_map(|range| self.builder.remote_tables.get(&range));
+        let mut lists = tables.filter_map(|table| table.past.as_ref()?.older_functions.as_ref());
+        BUILTIN_OIDS.contains(&oid) && lists.all(|functions| functions.binary_search(&oid).is_ok())
     }
 
     /// Deparses a whole condition `column = value` on a past column whose type is not built in.
