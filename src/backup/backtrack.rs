@@ -15,7 +15,7 @@ use crate::progress;
 use redoubt_archive::{
     ArchiveListingSource, ArchiveRequest, Archiver, BacktrackPageImages, PgLsn, RestoreTarget, StopReason,
 };
-use redoubt_buffer::{backtrack_start_lsn, pages_in_use, record_backtrack};
+use redoubt_buffer::{backtrack_start_lsn, keep_assigned_oids, pages_in_use, record_backtrack};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::settings::Settings;
@@ -141,6 +141,7 @@ fn restore_pages_to_backtrack_target(
     progress::mark_step("pages-read");
     record_backtrack(&mut meanwhile, Some(origin), touched_pages);
     record_backtrack(&mut afterwards, None, touched_pages);
+    keep_assigned_oids(&mut afterwards, &meanwhile);
     let pages = progress::with_progress("writing", |show| {
         backtrack.apply(volume, archiver, &meanwhile, afterwards, &mut |done, total| {
             progress::mark_step(if done == 0 { "backtrack-marked" } else { "backtrack-partly-written" });

@@ -51,8 +51,8 @@ pub use space::{
     BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, ControlRegister, EVENT_LOG_NODE, EXTENT_PAGES,
     FIRST_DYNAMIC_REL_NODE, Fork, LOAD_HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,
     REPLICATION_STATE_NODE, RelKey, RelNode, Relation, ReservedIdKind, Space, TABLE_COUNTERS_NODE,
-    TRANSACTION_STATUS_NODE, TemporaryUsage, TransactionOutcome, backtrack_start_lsn, pages_in_use,
-    record_backtrack, timestamp_record_time_us,
+    TRANSACTION_STATUS_NODE, TemporaryUsage, TransactionOutcome, backtrack_start_lsn, keep_assigned_oids,
+    pages_in_use, record_backtrack, timestamp_record_time_us,
 };
 pub use temporary::{create_unlinked_file, temporary_file_error};
 pub use usage::{RelationReadStats, Usage, UsageCounter};

@@ -26,7 +26,7 @@ mod replay;
 mod sweep;
 mod temporary;
 
-pub use backtrack::{backtrack_start_lsn, record_backtrack};
+pub use backtrack::{backtrack_start_lsn, keep_assigned_oids, record_backtrack};
 pub use control::{ControlRegister, ReservedIdKind, pages_in_use, timestamp_record_time_us};
 pub use relation::Relation;
 pub use sweep::DroppedRelation;

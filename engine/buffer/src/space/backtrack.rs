@@ -6,7 +6,8 @@ use redoubt_page::{Lsn, Page, apply_op};
 
 use crate::fields::u64_at;
 use crate::space::control::{
-    BACKTRACK_START_OFFSET, NEW_BRANCH_REGISTER_OFFSET, WRITTEN_PAGE_LIMIT_OFFSET, patch_u64,
+    BACKTRACK_START_OFFSET, NEW_BRANCH_REGISTER_OFFSET, OID_LIMIT_OFFSET, WRITTEN_PAGE_LIMIT_OFFSET,
+    patch_u64,
 };
 
 /// If this control page shows that the volume is being rewound in place (a backtrack), returns the last LSN at which
@@ -37,6 +38,16 @@ pub fn record_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: 
     ] {
         apply_op(control, &patch_u64(at, &value.to_le_bytes())).expect("a control page has room for them");
     }
+}
+
+/// Raises the OID limit of the `rewound` control page to that of the `present` one, so that a backtrack never lets an OID
+/// be assigned twice. Branches and queries of the past identify roles and tables by their OIDs.
+///
+/// # Panics
+/// If either page is not a control page.
+pub fn keep_assigned_oids(rewound: &mut Page, present: &Page) {
+    let limit = u64_at(rewound.special(), OID_LIMIT_OFFSET).max(u64_at(present.special(), OID_LIMIT_OFFSET));
+    apply_op(rewound, &patch_u64(OID_LIMIT_OFFSET, &limit.to_le_bytes())).expect("a control page has room");
 }
 
 /// Fails if an in-place rewind of the volume (a backtrack) was interrupted, leaving pages from two points in time.

@@ -23,6 +23,7 @@ const MAGIC_OFFSET: usize = 0;
 const FORMAT_VERSION_OFFSET: usize = 8;
 const SYSTEM_IDENTIFIER_OFFSET: usize = 16;
 const RESERVED_LIMITS_OFFSET: usize = 24;
+pub(super) const OID_LIMIT_OFFSET: usize = RESERVED_LIMITS_OFFSET + ReservedIdKind::Oid as usize * 8;
 const LOGGED_TIMESTAMP_OFFSET: usize = 48;
 pub(super) const FIRST_UNUSED_EXTENT_OFFSET: usize = 56;
 pub(super) const FREE_LIST_HEAD_OFFSET: usize = 64;
