@@ -47,7 +47,7 @@ pub use restore::{
     Archive, ArchiveListingSource, CommitTimeFn, ProgressCallback, RestorePlan, RestoreTarget,
 };
 pub use restore_test::{RestoreTest, RestoreTestReport};
-pub use retention::ArchiveLimits;
+pub use retention::{ArchiveLimits, DiskSpace};
 pub use store::{destroy_archive, enable_long_retries, free_space_shortfall_bytes};
 pub use verify::VerificationReport;
 pub use write_back::{BacktrackPageImages, estimate_compressed_bytes, fill_volume};

@@ -206,7 +206,7 @@ impl BaseImage {
         };
         let base_image = Self::from_index(store, None, start, directory)?;
         base_image.advance_to_target(archive, plan, commit_time, Self::save, progress)?;
-        base_image.save().map(|()| base_image)
+        base_image.save_at_target(plan).map(|()| base_image)
     }
 
     /// Creates a temporary point-in-time image that reads from the archive and is not saved. If much log must be
@@ -434,6 +434,10 @@ impl BaseImage {
             |pages: &mut BTreeMap<PageId, Page>, name: &ArchiveObjectName, content: &[u8]| -> Result<()> {
                 for record in records(content) {
                     let record = record.map_err(|error| damaged_object_error(name, error))?;
+                    // A pack also has the records of other parts.
+                    if record.page_id().get() / PAGES_PER_BACKUP_PART != part {
+                        continue;
+                    }
                     let page =
                         pages.entry(record.page_id()).or_insert_with_key(|id| Page::never_written(*id));
                     apply(page, &record).map_err(|error| damaged_object_error(name, error))?;

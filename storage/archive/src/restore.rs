@@ -63,6 +63,7 @@ pub struct RestorePlan {
     /// The object that holds the configuration files.
     pub(crate) config_files_object: Option<ArchiveObjectName>,
     pub(crate) is_on_demand: bool,
+    pub(crate) packs_changes: bool,
 }
 
 impl RestorePlan {
@@ -75,6 +76,7 @@ impl RestorePlan {
             stop_after_lsn_and_time: None,
             config_files_object: None,
             is_on_demand: false,
+            packs_changes: false,
         }
     }
 
@@ -94,6 +96,12 @@ impl RestorePlan {
     /// [`crate::BaseImage::fetch_remaining_objects`] copies them.
     pub fn with_on_demand_fetch(self, is_on_demand: bool) -> Self {
         Self { is_on_demand, ..self }
+    }
+
+    /// Makes a new origin store the few changes of many parts together, in a few objects. That is quicker and smaller.
+    /// Such an origin must never be advanced or fetched, and releases up to 0.6.0 cannot read it.
+    pub fn with_packed_changes(self) -> Self {
+        Self { packs_changes: true, ..self }
     }
 }
 
@@ -226,6 +234,7 @@ impl Archive {
             stop_after_lsn_and_time: timed.map(|(from, until)| (from.lsn, until)),
             config_files_object,
             is_on_demand: false,
+            packs_changes: false,
         })
     }
 

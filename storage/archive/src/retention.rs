@@ -22,6 +22,27 @@ const MIN_PLANNED_BYTES: u64 = 16 << 20;
 /// below which storage nodes on the same disk slow down.
 const DISK_MARGIN_BYTES: u64 = 2 << 30;
 
+/// The free space of a file system.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskSpace {
+    /// The space that is free now.
+    pub free_bytes: u64,
+    /// The space that must stay free so that storage nodes on this file system do not slow down.
+    pub margin_bytes: u64,
+}
+
+impl DiskSpace {
+    /// Measures the file system of a directory. Returns `None` if it does not report a size.
+    pub fn measure(directory: &Path) -> Option<Self> {
+        let disk = rustix::fs::statvfs(directory).ok().filter(|disk| disk.f_blocks > 0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Some(Self {
+            free_bytes: bytes(disk.f_bavail),
+            margin_bytes: DISK_MARGIN_BYTES.min(bytes(disk.f_blocks) / 8),
+        })
+    }
+}
+
 /// How large the archive may become.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SizeBudget {
@@ -37,14 +58,12 @@ impl SizeBudget {
         if let Some(bytes) = limits.max_size_bytes {
             return Self { max_bytes: bytes, planned_bytes: bytes };
         }
-        // Some file systems do not report a size.
-        let disk = directory.and_then(|path| rustix::fs::statvfs(path).ok()).filter(|disk| disk.f_blocks > 0);
-        let max_bytes = disk.map_or(u64::MAX, |disk| {
-            let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-            let margin = DISK_MARGIN_BYTES.min(bytes(disk.f_blocks) / 8);
-            let free_bytes = bytes(disk.f_bavail);
+        let max_bytes = directory.and_then(DiskSpace::measure).map_or(u64::MAX, |disk| {
             // An archive that is smaller than the space that is left is not what fills the disk.
-            archive_bytes.saturating_add(free_bytes).saturating_sub(margin).max(free_bytes)
+            archive_bytes
+                .saturating_add(disk.free_bytes)
+                .saturating_sub(disk.margin_bytes)
+                .max(disk.free_bytes)
         });
         Self { max_bytes, planned_bytes: max_bytes.clamp(MIN_PLANNED_BYTES, DEFAULT_PLANNED_BYTES) }
     }

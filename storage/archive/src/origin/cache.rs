@@ -32,6 +32,7 @@ const READ_AHEAD_PAGE_RANGES: u64 = 3;
 const FAILURE_CACHE_TIME: Duration = Duration::from_secs(1);
 
 static CACHE_LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
+static STRICT_CACHE_LIMIT_BYTES: OnceLock<u64> = OnceLock::new();
 
 /// The point-in-time image that a clone reads its unchanged pages from, with a cache of unpacked pages in a temporary
 /// file.
@@ -89,6 +90,12 @@ impl CachedBaseImage {
         CACHE_LIMIT_BYTES.store(bytes, Relaxed);
     }
 
+    /// Sets a limit that overrides [`CachedBaseImage::set_cache_limit`], and that also applies to an image whose objects
+    /// are all local. Only the first call has an effect.
+    pub fn set_strict_cache_limit(bytes: u64) {
+        STRICT_CACHE_LIMIT_BYTES.get_or_init(|| bytes);
+    }
+
     fn read(&self, id: PageId, logs_failure: bool) -> Result<Page> {
         let (cache, number) = (&self.0, id.get() / PAGES_PER_BACKUP_PART);
         if !cache.objects_by_part.contains_key(&number) {
@@ -136,10 +143,11 @@ impl BaseImageReader for CachedBaseImage {
 
 impl BaseImageCache {
     fn pin_part(&self, number: u64) -> Arc<CachedPart> {
-        let (slots, failure_lasts) = match self.base_image.source {
-            Some(_) => (MIN_SLOTS.max(CACHE_LIMIT_BYTES.load(Relaxed) / PART_BYTES), FAILURE_CACHE_TIME),
+        let (limit_bytes, failure_lasts) = match self.base_image.source {
+            Some(_) => (CACHE_LIMIT_BYTES.load(Relaxed), FAILURE_CACHE_TIME),
             None => (u64::MAX, Duration::ZERO),
         };
+        let slots = MIN_SLOTS.max(STRICT_CACHE_LIMIT_BYTES.get().unwrap_or(&limit_bytes) / PART_BYTES);
         self.table.lock().pin(number, slots, failure_lasts)
     }
 

@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
+use crate::restore::RestorePlan;
 
 /// Once a point-in-time image stores one page range in this many objects, the newest of the objects that hold the
 /// range's log records are merged.
@@ -19,7 +20,55 @@ const MAX_OBJECTS_PER_PART: usize = 16;
 /// are never larger than this.
 const MAX_PART_LOG_BYTES: u64 = PAGES_PER_BACKUP_PART * PAGE_BYTES as u64;
 
+/// The size at which a *pack*, an object with the log records of several page ranges, is closed. A range with at least
+/// this many records gets an object of its own.
+const PACK_BYTES: usize = 256 << 10;
+
 impl BaseImage {
+    /// Saves a new point-in-time image that has reached the target of its plan.
+    pub(super) fn save_at_target(&self, plan: &RestorePlan) -> Result<()> {
+        if plan.packs_changes {
+            self.write_packs()?;
+        }
+        self.save()
+    }
+
+    /// Moves the unsaved records of the page ranges that have few into packs. The index names a pack for each of its
+    /// ranges.
+    fn write_packs(&self) -> Result<()> {
+        let (state, time) = (&mut *self.state.lock(), Time::now());
+        let mut packs = Vec::<(Vec<u64>, Vec<u8>)>::new();
+        for (part, records) in state.unsaved_records.iter().filter(|(_, records)| records.len() < PACK_BYTES)
+        {
+            match packs.last_mut().filter(|(_, content)| content.len() < PACK_BYTES) {
+                Some((parts, content)) => {
+                    parts.push(*part);
+                    content.extend_from_slice(records);
+                }
+                None => packs.push((vec![*part], records.clone())),
+            }
+        }
+        let lsn = state.lsn;
+        let name_of = |(parts, content): &(Vec<u64>, Vec<u8>)| ArchiveObjectName {
+            kind: ObjectKind::Changes,
+            after_lsn: lsn,
+            upto_lsn: lsn,
+            serial: content.len() as u64,
+            part: parts[0],
+            time,
+            ..ArchiveObjectName::default()
+        };
+        parallel_map(&packs, |pack| self.store.put(&name_of(pack), &pack.1).map(drop))
+            .collect::<Result<()>>()?;
+        for pack in &packs {
+            for part in &pack.0 {
+                state.unsaved_records.remove(part);
+                state.index.parts.entry(*part).or_default().push(name_of(pack));
+            }
+        }
+        Ok(())
+    }
+
     /// Saves this point-in-time image, so that it reopens at its current LSN. Pages can be read concurrently.
     ///
     /// # Errors

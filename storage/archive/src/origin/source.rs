@@ -177,14 +177,36 @@ impl BaseImage {
         index.write_as_newest(&store).map(|_| true)
     }
 
+    /// Returns the retention hold of a new image that reads the archive on demand, until the image is published.
+    pub fn retention_hold(&self) -> Option<RetentionHoldRef> {
+        self.state.lock().index.held.clone()
+    }
+
+    /// Creates a second image in the new directory `to`, by linking or copying the objects of the saved one in `from`.
+    /// The two images depend on the same retention hold, if there is one.
+    ///
+    /// # Errors
+    /// When a directory cannot be read or written.
+    pub fn duplicate(from: &Path, to: &Path) -> Result<Self> {
+        let store = Store::open(from.to_owned().into())?;
+        let objects = store.list_objects_of_kinds(&[
+            ObjectKind::BaseBackup,
+            ObjectKind::BaseImageIndex,
+            ObjectKind::PageImages,
+            ObjectKind::Changes,
+        ])?;
+        store
+            .link_or_copy(&Vec::from_iter(objects.names().copied()), &Store::create(to.to_owned().into())?)?;
+        Self::open(to)
+    }
+
     /// Makes this image's retention hold on `archive` permanent, if it has one. The hold keeps the objects that the
     /// image needs from expiring. `clone` tells operators which clone owns the hold.
     ///
     /// # Errors
     /// When the store fails, or the hold no longer exists.
     pub fn confirm_hold(&self, archive: &Archive, clone: &str) -> Result<()> {
-        let held = self.state.lock().index.held.clone();
-        held.map_or(Ok(()), |held| holds::confirm_hold(&archive.store, &held.hold, clone))
+        self.retention_hold().map_or(Ok(()), |held| holds::confirm_hold(&archive.store, &held.hold, clone))
     }
 
     /// Releases the retention hold, if any, that keeps archive objects from expiring for the point-in-time image in
@@ -223,7 +245,7 @@ impl BaseImage {
         let base_image =
             Self::create_temporary(archive, plan, uses_page_sorted_log, commit_time, directory, progress)?;
         base_image.state.lock().index.held = Some(held);
-        base_image.save().map(|()| base_image)
+        base_image.save_at_target(plan).map(|()| base_image)
     }
 
     /// Reads the contents of the given objects of this origin (a clone's point-in-time image), from the local store or
