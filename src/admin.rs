@@ -2,6 +2,7 @@
 //! results and print nothing.
 
 pub(crate) mod backups;
+pub(crate) mod branches;
 pub(crate) mod check;
 pub(crate) mod clones;
 pub(crate) mod console;
@@ -28,4 +29,7 @@ pub(crate) const ADMIN_SERVICES: AdminCallbacks = AdminCallbacks {
     update_metrics: archiving::update_archive_metrics,
     evaluate_probe: probes::evaluate_probe,
     check_upgrade: upgrade::check_installed_binary,
+    start_branch_manager: |start, instance| {
+        crate::managed_branches::start(start, instance, crate::cluster::connect_to_socket)
+    },
 };

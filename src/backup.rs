@@ -15,7 +15,7 @@ use redoubt_client::{MetadataError, MetadataStore};
 
 /// Updates a JSON value in the metadata store and returns the new value. A missing key reads as the default, and an
 /// unchanged value is not written.
-fn update_json<T, E>(
+pub(crate) fn update_json<T, E>(
     metadata: &dyn MetadataStore,
     key: &str,
     change: impl Fn(&mut T) -> Result<(), E>,

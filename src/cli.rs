@@ -2,6 +2,7 @@
 //! take.
 
 mod backups;
+mod branches;
 mod check;
 mod cluster;
 mod config;
@@ -69,6 +70,15 @@ enum Command {
     Reload(stop_reload::ReloadArguments),
     /// Takes a base backup in a running cluster's archive, like `ctl backup create`.
     Backup(backups::CreateArguments),
+    /// Creates, lists, resets and drops branches: writable copies of a cluster, reached at its own address.
+    #[command(subcommand)]
+    Branch(branches::Arguments),
+    /// Runs a branch or a moment for the server that has started this process.
+    #[command(hide = true, name = crate::managed_branches::child::PROCESS_COMMAND)]
+    BranchProcess {
+        /// The branch's folder. It is only for `ps` to show.
+        folder: PathBuf,
+    },
     /// Runs one storage node of a multi-process cluster.
     Node(start::NodeArguments),
     /// Runs the writer of a multi-process cluster. Starting a second writer fences the first.
@@ -137,7 +147,11 @@ pub(crate) fn run(hangups: SighupBlockGuard) -> ExitCode {
     program::apply_memory_ulimits();
     let is_member = matches!(
         arguments.command,
-        Command::Start(_) | Command::Node(_) | Command::Writer(_) | Command::Reader(_)
+        Command::Start(_)
+            | Command::Node(_)
+            | Command::Writer(_)
+            | Command::Reader(_)
+            | Command::BranchProcess { .. }
     );
     signals::unblock_sighup(hangups, is_member);
     progress::set_progress_display(output::progress_bar);
@@ -165,6 +179,8 @@ fn dispatch(command: Command) -> Result<ExitCode> {
         Command::Status(arguments) => return status::run(&arguments),
         Command::Reload(arguments) => stop_reload::reload(arguments),
         Command::Backup(arguments) => backups::run(backups::Arguments::Create(arguments)),
+        Command::Branch(arguments) => branches::run(arguments),
+        Command::BranchProcess { .. } => crate::launch::branch::run(),
         Command::Node(arguments) => start::run_node(arguments),
         Command::Writer(arguments) => start::run_writer(arguments),
         Command::Reader(arguments) => start::run_reader(arguments),

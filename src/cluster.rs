@@ -91,6 +91,8 @@ impl ClusterOverview {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum RequestRecipient {
     Archiver,
+    /// The writer's manager of branches.
+    BranchManager,
     /// The server that runs `ctl check`: the writer or a standby.
     Checker,
     /// The supervisor (`redoubt start`) of the given instance, or of the writer for `None`.
@@ -113,6 +115,9 @@ impl RequestRecipient {
     fn connect(self, dir: &Path) -> Result<RequestConnection> {
         let (instance, socket, name) = match self {
             Self::Archiver => (None, archiving::ARCHIVER_SOCKET, "server with archive_mode=on"),
+            Self::BranchManager => {
+                (None, crate::managed_branches::requests::MANAGER_SOCKET, "server of this release")
+            }
             Self::Checker => (None, crate::instance::checks::CHECK_SOCKET, "server of this release"),
             Self::Owner(instance) => (instance, supervisor_socket::SUPERVISOR_SOCKET, "server"),
         };

@@ -1,5 +1,6 @@
 //! Starts and supervises cluster members. [`start`] is the only place that decides which members `redoubt start` runs.
 
+pub(crate) mod branch;
 mod dependencies;
 mod init;
 pub(crate) mod node;

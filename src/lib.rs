@@ -9,6 +9,7 @@ mod error;
 mod import;
 mod instance;
 mod launch;
+mod managed_branches;
 mod program;
 mod progress;
 mod signals;

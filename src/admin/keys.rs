@@ -5,9 +5,10 @@ use crate::datadir::encryption;
 use crate::datadir::shared_config::{ConfigSyncLevel, SharedConfig};
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
+use crate::managed_branches::store::{self, BranchStore};
 use redoubt_archive::master_key_ids_in_folder;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The IDs of the master keys that a data directory needs.
 pub(crate) struct KeyStatus {
@@ -19,6 +20,8 @@ pub(crate) struct KeyStatus {
     /// The IDs of the master keys that encrypt the directory's archive. `None` if the archive is not on this machine
     /// and so was not read.
     pub(crate) archive_key_ids: Option<BTreeSet<String>>,
+    /// The IDs of the master keys that each branch on this machine needs, by the branch's name.
+    pub(crate) branch_key_ids: Vec<(String, BTreeSet<String>)>,
     pub(crate) is_standby: bool,
 }
 
@@ -33,7 +36,14 @@ impl KeyStatus {
             Some(folder) => read(&dir.join(folder))?,
             None => Some(BTreeSet::new()),
         };
+        let keys_of_branch = |(name, data): (String, PathBuf)| -> Result<_> {
+            let mut ids = read(&data.join(cloning::BASE_IMAGE_DIR))?.unwrap_or_default();
+            ids.insert(encryption::master_key_of(&data)?.to_string());
+            Ok((name, ids))
+        };
+        let branches = BranchStore::open(dir)?.local_branches()?;
         Ok(Self {
+            branch_key_ids: branches.into_iter().map(keys_of_branch).collect::<Result<_>>()?,
             master_key_id,
             base_image_key_ids: read(&dir.join(cloning::BASE_IMAGE_DIR))?.unwrap_or_default(),
             archive_key_ids,
@@ -42,10 +52,13 @@ impl KeyStatus {
     }
 }
 
-/// Re-encrypts a directory's data key with the first of the configured master keys. From then on, members that join the
-/// cluster need that master key.
+/// Re-encrypts the data keys of a directory and of its branches with the first of the configured master keys. From then
+/// on, members that join the cluster need that master key.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyStatus> {
     encryption::rotate(dir)?;
+    for branch in store::data_directories(dir) {
+        encryption::rotate(&branch)?;
+    }
     SharedConfig::for_directory(dir)?.synchronise(ConfigSyncLevel::Receive)?;
     KeyStatus::read(dir)
 }

@@ -197,10 +197,14 @@ fn finish_clone(
             CloneStateStore::Directory(dir.path().into()).request_detach()?;
         }
     }
-    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let home = std::path::absolute(dir.path().parent().unwrap_or(dir.path()))?;
-    base_image.confirm_hold(archive, &format!("{}:{}", host.trim(), home.display()))?;
+    base_image.confirm_hold(archive, &describe_place(dir.path().parent().unwrap_or(dir.path()))?)?;
     Ok(recovery_point_of(base_image))
+}
+
+/// Returns `HOST:PATH`, by which operators can find the clone that has a hold on an archive.
+pub(crate) fn describe_place(dir: &Path) -> Result<String> {
+    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    Ok(format!("{}:{}", host.trim(), std::path::absolute(dir)?.display()))
 }
 
 /// Returns the disk space needed in `dir` for a clone's copy of the archive objects. It is zero if they can be
@@ -229,6 +233,16 @@ pub(crate) fn create_base_image(
         if reading == FetchMode::OnDemand { 0 } else { clone_base_image_disk_bytes(archive, plan, dir) };
     disk_space::check_free_space(&[(dir, copied_bytes + other_bytes)])?;
     restore::write_config_files(data, &archive.config_files(plan)?)?;
+    create_origin(archive, plan, reading, dir)
+}
+
+/// Creates the origin of a new clone in `dir`. Fails if an engine could not open it.
+pub(crate) fn create_origin(
+    archive: &Archive,
+    plan: &RestorePlan,
+    reading: FetchMode,
+    dir: &Path,
+) -> Result<BaseImage> {
     let base_image = progress::with_progress("reading", |progress| {
         let create = if reading == FetchMode::LinkOrCopyAndVerify {
             BaseImage::create_verified

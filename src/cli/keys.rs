@@ -39,7 +39,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
 }
 
 fn format_key_status(
-    KeyStatus { master_key_id, base_image_key_ids, archive_key_ids, is_standby }: &KeyStatus,
+    KeyStatus { master_key_id, base_image_key_ids, archive_key_ids, branch_key_ids, is_standby }: &KeyStatus,
 ) -> String {
     let mut text = format!("encrypted with master key {master_key_id}");
     for id in base_image_key_ids.iter().filter(|id| *id != master_key_id) {
@@ -47,6 +47,11 @@ fn format_key_status(
     }
     for id in archive_key_ids.iter().flatten().filter(|id| *id != master_key_id) {
         text += &format!("\nits archive also needs master key {id}");
+    }
+    for (branch, ids) in branch_key_ids {
+        for id in ids.iter().filter(|id| *id != master_key_id) {
+            text += &format!("\nits branch {branch} also needs master key {id}");
+        }
     }
     if archive_key_ids.is_none() {
         text += "\nits archive was not checked: that needs every key that the archive was written with";

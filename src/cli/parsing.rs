@@ -63,7 +63,7 @@ impl<'a> CommandPathArgument<'a> {
         match self.command_words[..] {
             ["ctl", "clone"] => Ok(()),
             [
-                "ctl" | "stop" | "status" | "reload" | "backup" | "backtrack" | "upgrade-postgres"
+                "ctl" | "stop" | "status" | "reload" | "backup" | "backtrack" | "upgrade-postgres" | "branch"
                 | "cluster",
                 ..,
             ] => user::switch_to_dir_owner(self.path),
@@ -93,6 +93,7 @@ impl<'a> CommandPathArgument<'a> {
                 (_, Topology::Standby(..)) => {
                     "this is a standby; run that on its primary, or see redoubt ctl promote".into()
                 }
+                (["branch", _], _) => format!("{error}; the server may still be starting"),
                 (["backup"] | ["ctl", "backup" | "snapshot", _], _) => {
                     format!("{error}; if it is off, set it in postgresql.conf and restart")
                 }

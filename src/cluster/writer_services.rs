@@ -11,6 +11,7 @@ use crate::instance::reports::{EmbeddedNodeDamage, WriterStatus};
 use crate::instance::storage::RunningStorage;
 use redoubt_access::Engine;
 use redoubt_session::Instance;
+use redoubt_session::branch_access::BranchMode;
 use redoubt_session::settings::Parameter;
 use std::path::Path;
 use std::sync::Arc;
@@ -61,7 +62,11 @@ impl WriterServices {
             reload::reload_archive_settings(start, instance);
         }
         archiving::start(&volume, instance, &start.directory)?;
-        cloning::start_clone_maintenance_thread(&volume, engine.pool(), &start.directory)?;
+        // A branch fetches only what it reads, and is never detached.
+        if BranchMode::current().is_none() {
+            cloning::start_clone_maintenance_thread(&volume, engine.pool(), &start.directory)?;
+        }
+        crate::managed_branches::serve_requests();
         crate::instance::catalog_copy::serve_catalog_copy_requests(home, engine);
         let copy_checker = PageCopyChecker::start(&volume, engine.pool(), instance, &start.directory)?;
         crate::instance::checks::serve_request_socket(start, instance, Some(Arc::downgrade(&copy_checker)));

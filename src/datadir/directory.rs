@@ -11,6 +11,7 @@
 //! DIR/prewarm           the list of cached pages: a hint for the next start
 //! DIR/archive/          the archive, unless it is stored elsewhere
 //! DIR/archive_location  the last archive location: a hint for ctl backup and restore
+//! DIR/branches/         the branches and the open moments of the past (`managed_branches`)
 //! DIR/damage.json       detected damage that is not yet resolved (`damage`)
 //! DIR/saved_pages/      images of pages whose copies differed (`saved_pages`)
 //! DIR/last_start.json   the options of the last start, for the status (`last_start`)

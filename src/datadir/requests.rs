@@ -158,6 +158,17 @@ impl RequestConnection {
         self.write(&answer.map_err(RemoteError::from))
     }
 
+    /// Sends a successful response, and returns the connection for further use.
+    pub(crate) fn respond_and_keep(self, answer: impl Serialize) -> io::Result<UnixStream> {
+        self.write(&Ok::<_, RemoteError>(answer)).map(|()| self.stream)
+    }
+
+    /// Returns whether the caller has disconnected without waiting for the response.
+    pub(crate) fn has_caller_gone(&self) -> bool {
+        let flags = rustix::net::RecvFlags::PEEK | rustix::net::RecvFlags::DONTWAIT;
+        matches!(rustix::net::recv(&self.stream, &mut [0; 1], flags), Ok((0, _)))
+    }
+
     pub(crate) fn respond_with_error(self, reason: Error) {
         self.respond(Err::<(), _>(reason));
     }

@@ -11,6 +11,7 @@ use redoubt_embedded::EmbeddedOptions;
 use redoubt_io::{BackendChoice, IoMethod};
 use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::VolumeGeometry;
+use redoubt_session::branch_access::BranchMode;
 use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use redoubt_session::{ConfigurationFiles, FileSetting, InvalidLine};
 use redoubt_wire::{AuthRules, HbaRules, IdentMaps, Tls};
@@ -22,6 +23,9 @@ use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 /// The buffer pool's size per capacity unit. It is half of the memory that a capacity unit stands for; the rest is for
 /// sessions.
 const POOL_BYTES_PER_CAPACITY_UNIT: f64 = (1 << 30) as f64;
+
+/// The size of the log files of a branch. Even an unchanged branch has several, so they are small.
+const BRANCH_LOG_CHUNK_BYTES: usize = 2 << 20;
 
 /// Loads the settings (defaults, then the configuration files, then the command line) and the client authentication
 /// rules.
@@ -341,7 +345,10 @@ pub(crate) fn shard_count(settings: &Settings, nodes_here: usize) -> usize {
 /// Returns the options for the storage nodes' log and scrubbing.
 pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
     let bytes = |parameter| settings.int(parameter) as u64 * 1024;
-    let defaults = ShardOptions::default();
+    let mut defaults = ShardOptions::default();
+    if BranchMode::current().is_some() {
+        defaults.chunk_bytes = BRANCH_LOG_CHUNK_BYTES;
+    }
     let (log_bytes, lazy_bytes) = (bytes(Parameter::LogSize), bytes(Parameter::LogLazySize));
     // Above half of the log ring, page images would be built only when almost no log space is left.
     if lazy_bytes > log_bytes / 2 {

@@ -59,7 +59,12 @@ pub(crate) struct AdminCallbacks {
     pub(crate) evaluate_probe: fn(&InstanceStatus, HealthProbe) -> Result<(), ProbeFailure>,
     /// Checks that the server could restart, and returns the version that it would restart as.
     pub(crate) check_upgrade: fn() -> Result<String>,
+    /// Starts the manager of the cluster's branches, which runs until the result is dropped.
+    pub(crate) start_branch_manager: fn(&ServerOptions, &Arc<Instance>) -> Result<BranchManagerGuard>,
 }
+
+/// Ends the processes of a server's branches when it is dropped.
+pub(crate) type BranchManagerGuard = Box<dyn Send + Sync>;
 
 /// A server's settings and bound sockets, before it has storage.
 pub(crate) struct BoundServer {
@@ -87,6 +92,7 @@ pub(crate) struct Server {
     history_recording: Option<HistoryRecording>,
     _caches: caches::CacheSaverThreads,
     _capacity_thread_guard: Option<std::sync::mpsc::Sender<()>>,
+    _branch_manager_guard: BranchManagerGuard,
 }
 
 impl BoundServer {
@@ -192,6 +198,7 @@ impl BoundServer {
             redoubt_session::run_blocking(|| credentials.bind_keys_to_role(name, role))
                 .map_err(|error| error.to_string())
         });
+        let _branch_manager_guard = (self.admin_callbacks.start_branch_manager)(start, &instance)?;
         let mut host = self.listeners.create_connection_host(instance.clone(), self.authenticator.clone());
         self.runtime.block_on(async {
             self.web_ports.serve(&mut host, &start.directory, self.admin_callbacks, history)
@@ -201,6 +208,7 @@ impl BoundServer {
             read_only_volume: None,
             _reload_thread_guard,
             _capacity_thread_guard,
+            _branch_manager_guard,
             instance,
             host,
             engine: engine.clone(),

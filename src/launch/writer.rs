@@ -13,11 +13,13 @@ use crate::datadir::topology::Topology;
 use crate::error::Result;
 use crate::instance::caches::CacheContext;
 use crate::instance::group_commit::GroupCommit;
-use crate::instance::server::{BoundServer, open_engine, prepare_catalogs};
+use crate::instance::server::{BoundServer, Server, open_engine, prepare_catalogs};
 use crate::instance::storage::{NodeConnections, RunningStorage, open_embedded};
 use crate::launch::supervisor_requests::SupervisorSocket;
 use crate::{admin, program, progress, signals};
+use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
+use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
 use redoubt_session::settings::Settings;
@@ -96,6 +98,24 @@ fn serve_restart_socket(home: &Path, epoch: u64) -> Arc<Notify> {
     upgrades
 }
 
+/// Opens an engine on a volume, and builds the server that runs sessions on it.
+pub(super) fn assemble_writer(
+    start: &ServerOptions,
+    found: &DirectoryState,
+    mode: ProcessMode,
+    front: BoundServer,
+    volume: &Volume,
+) -> Result<(Server, Arc<Engine>)> {
+    archiving::pin_unarchived_log(volume, &front.settings)?;
+    volume.attach_base_image(&cloning::base_image_opener(&start.directory))?;
+    let engine = open_engine(volume, &front.settings)?;
+    prepare_catalogs(start, found, mode, &engine)?;
+    let durability = Box::new(GroupCommit::new(volume.clone()));
+    let writer_volume = Arc::new(volume.clone().into());
+    let caches = CacheContext { directory: &start.directory, writer_volume, writer_info: None };
+    Ok((front.assemble(start, &caches, &engine, Catalog::new(), durability)?, engine))
+}
+
 /// Runs an engine on the storage that `open` returns, until it is signalled to stop or is fenced.
 fn serve(
     start: &ServerOptions,
@@ -113,15 +133,8 @@ fn serve(
         progress::mark_step("volume-made");
     }
     let _owner = (mode == ProcessMode::Embedded).then(|| SupervisorSocket::serve(start, None)).transpose()?;
-    crate::backup::archiving::pin_unarchived_log(&storage.volume, &front.settings)?;
-    storage.volume.attach_base_image(&cloning::base_image_opener(&start.directory))?;
     let (volume, nodes) = (storage.volume.clone(), storage.embedded_shards.clone());
-    let engine = open_engine(&volume, &front.settings)?;
-    prepare_catalogs(start, found, mode, &engine)?;
-    let durability = Box::new(GroupCommit::new(volume.clone()));
-    let writer_volume = Arc::new(volume.clone().into());
-    let caches = CacheContext { directory: &start.directory, writer_volume, writer_info: None };
-    let server = front.assemble(start, &caches, &engine, Catalog::new(), durability)?;
+    let (server, engine) = assemble_writer(start, found, mode, front, &volume)?;
     let sessions = sessions.reserve_advisory_locks(&server.host);
     let writing = WriterServices::start(storage, &engine, &server.instance, start, home)?;
     let (host, upgrades) = (server.host.clone(), serve_restart_socket(home, volume.volume_epoch().get()));

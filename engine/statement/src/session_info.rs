@@ -45,15 +45,17 @@ pub struct SessionInfo {
 }
 
 /// The TLS details of a connection, as shown by `pg_stat_ssl` and `sslinfo`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct EncryptionInfo {
     /// The protocol's version.
     pub version: String,
     /// The cipher suite's name.
     pub cipher: String,
     /// The subject and issuer of the client's certificate, if it presented one.
+    #[serde(rename = "certificate")]
     pub subject_and_issuer: Option<[String; 2]>,
     /// The certificate's serial number, most significant byte first.
+    #[serde(rename = "serial")]
     pub serial_number: Option<Vec<u8>>,
     /// The attributes of the certificate's subject and of its issuer, as short names and values.
     pub attributes: [Vec<(String, String)>; 2],
@@ -132,6 +134,8 @@ pub struct SharedState {
     pub peer_connections: std::sync::OnceLock<Arc<dyn redoubt_exec::columnar::ColumnarPeers>>,
     /// Checks the storage nodes' disks before a large job. It is not set in a program that has no data directory.
     pub disk_space_check: std::sync::OnceLock<DiskSpaceCheckFn>,
+    /// The manager of the cluster's branches and of its past. It is not set on a branch, or without a data directory.
+    pub branch_manager: std::sync::OnceLock<Arc<dyn crate::branches::BranchManager>>,
     /// The assignment of temporary schema numbers to sessions.
     pub(crate) temp_schema_numbers: TempSchemaNumberAllocator,
 }
@@ -149,6 +153,7 @@ impl SharedState {
             metrics: StatementMetrics::new(),
             peer_connections: Default::default(),
             disk_space_check: Default::default(),
+            branch_manager: Default::default(),
             temp_schema_numbers: TempSchemaNumberAllocator::default(),
         })
     }

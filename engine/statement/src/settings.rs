@@ -14,6 +14,7 @@ pub mod file;
 mod identifiers;
 mod libraries;
 mod lookup;
+mod no_effect_notes;
 mod rds;
 mod reload;
 mod reports;

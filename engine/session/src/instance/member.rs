@@ -74,6 +74,16 @@ impl Instance {
         self.shared.disk_space_check.get_or_init(|| Box::new(check));
     }
 
+    /// Sets the manager of the cluster's branches and of its past.
+    pub fn set_branch_manager(&self, manager: Arc<dyn crate::branches::BranchManager>) {
+        self.shared.branch_manager.get_or_init(|| manager);
+    }
+
+    /// Returns the manager of the cluster's branches and of its past, unless this server is itself a branch.
+    pub fn branch_manager(&self) -> Option<&Arc<dyn crate::branches::BranchManager>> {
+        self.shared.branch_manager.get()
+    }
+
     /// Runs the query fragments that another instance sends over a socket.
     pub fn run_query_fragments(&self, socket: UnixStream) {
         if let Some(peers) = self.shared.peer_connections.get() {

@@ -6,21 +6,9 @@
 //! `docs/settings.md` lists which is which.
 
 use super::definition::{Context, Definition, Flag, ParameterKind, Unit};
+use super::no_effect_notes::*;
 
 const MAX_INT: i64 = i32::MAX as i64;
-const JIT_NO_EFFECT_NOTE: &str = "No effect: expressions are not compiled.";
-const GEQO_NO_EFFECT_NOTE: &str = "No effect: there is no genetic search of joins.";
-const WORKERS_NO_EFFECT_NOTE: &str = "No effect: there are no parallel workers.";
-const REPLICATION_NO_EFFECT_NOTE: &str = "No effect: replication and archiving do not work by WAL files.";
-const WAL_NO_EFFECT_NOTE: &str = "No effect: the storage tier has its own log, and no checkpoints.";
-const FREEZING_NO_EFFECT_NOTE: &str = "No effect: vacuum has no such limit.";
-const PLANNER_CHOICE_NO_EFFECT_NOTE: &str = "No effect: the planner has no such choice.";
-const LOG_NO_EFFECT_NOTE: &str = "No effect: the log has no such entry or destination.";
-const STATISTICS_NO_EFFECT_NOTE: &str =
-    "No effect: these statistics are not collected, or are collected differently.";
-const SHARED_MEMORY_NO_EFFECT_NOTE: &str = "No effect: the server is one process and sizes this itself.";
-const DEBUGGING_NO_EFFECT_NOTE: &str = "No effect: it is for debugging PostgreSQL.";
-const MISSING_FEATURE_NO_EFFECT_NOTE: &str = "No effect: what it configures does not exist here.";
 
 macro_rules! parameters {
     ($($id:ident $name:literal $kind:expr, $default:literal, $context:ident, [$($flag:ident)*], $category:expr, $description:expr;)*) => {
@@ -359,6 +347,10 @@ parameters! {
     ArchiveScrubRate "redoubt.archive_scrub_rate" ParameterKind::Int(0, MAX_INT, Unit::KB), "1024", Sighup, [], "Write-Ahead Log / Archiving", "How much of the archive is read back per second to find damage; 0 is off.";
     ArchiveSize "redoubt.archive_size" ParameterKind::Int(0, MAX_INT, Unit::MB), "0", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the oldest part of the archive is deleted; 0 keeps it until the disk is about to fill.";
     ArchiveThrottleRate "redoubt.archive_throttle_rate" ParameterKind::Int(0, MAX_INT, Unit::KB), "4096", Sighup, [], "Write-Ahead Log / Archiving", "Redo per second to which writers are slowed while the archive is behind; 0 is off.";
+    BranchCacheSize "redoubt.branch_cache_size" ParameterKind::Int(65_536, MAX_INT, Unit::KB), "1048576", Sighup, [], "Redoubt", "Size of the temporary file in which a running branch or moment keeps pages from the archive.";
+    BranchDiskReserve "redoubt.branch_disk_reserve" ParameterKind::Int(-1, MAX_INT, Unit::MB), "-1", Sighup, [], "Redoubt", "Free disk space below which branches and moments stop; -1 is 2 GB, or an eighth of a smaller disk.";
+    BranchIdleTimeout "redoubt.branch_idle_timeout" ParameterKind::Int(1, MAX_INT, Unit::S), "60", Sighup, [], "Redoubt", "Time without connections after which a branch stops, and a moment is dropped.";
+    BranchMemoryLimit "redoubt.branch_memory_limit" ParameterKind::Int(262_144, MAX_INT, Unit::KB), "524288", Sighup, [], "Redoubt", "Memory limit of each running branch and moment; a quarter of it is for shared_buffers.";
     RedoubtColumnCache "redoubt.column_cache" ParameterKind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Resource Usage / Memory", "Memory for decoded columns of tables; -1 is half of shared_buffers.";
     ColumnCacheFileSize "redoubt.column_cache_file_size" ParameterKind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Resource Usage / Disk", "Size of the file for columns that do not fit in redoubt.column_cache; -1 is a twentieth of the free space, 0 is off.";
     ConsoleAddress "redoubt.console_address" ParameterKind::Text, "", Postmaster, [], "Redoubt", "Address and port of the web console; none if empty.";
@@ -373,10 +365,15 @@ parameters! {
     FileCacheSize "redoubt.file_cache_size" ParameterKind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Redoubt", "Size of the local file cache for pages evicted from shared_buffers; -1 is a tenth of the free space, 0 is off.";
     CollationVersion "redoubt.collation_version" ParameterKind::Enum(&["auto", "glibc-2.28-r2", "glibc-2.26-r2", "glibc-2.28", "glibc-2.26", "icu4x-2.4"]), "auto", User, [], "Redoubt", "Sort order of text in new databases and collations; icu4x-2.4 is that of directories before format 7.";
     Format4Partitions "redoubt.format_4_partitions" ParameterKind::Bool, "off", Superuser, [NotInSample], "Redoubt", "Whether new hash-partitioned tables hash jsonb as directories before format 5 did; needed to restore their dumps.";
+    AsOf "redoubt.as_of" ParameterKind::Text, "", Internal, [NotInSample], "Redoubt", "The moment of the past that this session reads. A superuser can give it as an option of the connection.";
+    Branch "redoubt.branch" ParameterKind::Text, "", Internal, [NotInSample], "Redoubt", "The branch on which this session runs. A client can give it as an option of the connection.";
     InstanceName "redoubt.instance" ParameterKind::Text, "", Internal, [NotInSample], "Redoubt", "The name of this instance in a cluster with readers.";
     IoMethod "redoubt.io_method" ParameterKind::Enum(&["auto", "io_uring", "glommio", "portable"]), "auto", Postmaster, [], "Redoubt", "How storage nodes do disk I/O: io_uring, io_uring through glommio, blocking calls, or io_uring where the kernel allows it.";
     LogLazySize "redoubt.log_lazy_size" ParameterKind::Int(16_384, MAX_INT, Unit::KB), "524288", Postmaster, [], "Redoubt", "Amount of log that may accumulate before storage nodes coalesce it into page images; by default at most a quarter of redoubt.log_size.";
     LogSize "redoubt.log_size" ParameterKind::Int(131_072, MAX_INT, Unit::KB), "2097152", Postmaster, [], "Redoubt", "Maximum size of the log of a group of storage nodes on one device.";
+    MaxBranches "redoubt.max_branches" ParameterKind::Int(0, 1000, Unit::None), "200", Sighup, [], "Redoubt", "Maximum number of branches.";
+    MaxMoments "redoubt.max_moments" ParameterKind::Int(0, 1000, Unit::None), "4", Sighup, [], "Redoubt", "Maximum number of moments of the past that are open at once on a machine.";
+    MaxRunningBranches "redoubt.max_running_branches" ParameterKind::Int(0, 1000, Unit::None), "8", Sighup, [], "Redoubt", "Maximum number of branches that run at once on a machine.";
     MaxCapacity "redoubt.max_capacity" ParameterKind::Real(0.0, 1024.0, Unit::None), "0", Postmaster, [], "Redoubt", "Maximum capacity of an instance, in units of 2 GB; 0 keeps its size fixed.";
     MaxReaders "redoubt.max_readers" ParameterKind::Int(0, 15, Unit::None), "0", Postmaster, [], "Redoubt", "Maximum number of readers that a cluster scales up to under load; 0 keeps their number fixed.";
     MaxReadersPerQuery "redoubt.max_readers_per_query" ParameterKind::Int(0, 15, Unit::None), "0", User, [Explain], "Query Tuning / Other Planner Options", "Maximum number of readers that a query in DataFusion is distributed among.";

@@ -1,0 +1,62 @@
+//! The process of a branch or a moment: an embedded server that listens only on a private socket.
+
+use super::writer::assemble_writer;
+use crate::admin;
+use crate::cluster::writer_services::WriterServices;
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
+use crate::error::{Error, Result};
+use crate::instance::server::BoundServer;
+use crate::instance::storage::open_embedded;
+use crate::managed_branches::child::ChildProcess;
+use crate::{cluster, progress, signals};
+use redoubt_page::Lsn;
+use std::sync::Arc;
+
+/// Builds or serves the clone that the parent names on standard input.
+pub(crate) fn run() -> Result<()> {
+    signals::exit_on_stop_during_startup();
+    let process = ChildProcess::enter()?;
+    match build_and_serve(&process) {
+        Err(error) if !process.is_serving() => {
+            process.report(Err(error));
+            Ok(())
+        }
+        outcome => outcome,
+    }
+}
+
+fn build_and_serve(process: &Arc<ChildProcess>) -> Result<()> {
+    let (start, build) = (&process.server_options(), process.spec.build.as_ref());
+    let origin = build.map(|build| build.create_clone(process, cluster::connect_to_socket)).transpose()?;
+    let found = directory::detect_state(&start.directory, ProcessMode::Embedded)?;
+    if found != DirectoryState::HasCluster {
+        return Err(Error::NoCluster(start.directory.clone()));
+    }
+    let front = BoundServer::bind(start, &found, "", 0, admin::ADMIN_SERVICES)?;
+    let storage = open_embedded(start, &found, &front.settings)?;
+    let (volume, nodes) = (storage.volume.clone(), storage.embedded_shards.clone());
+    let (server, engine) = assemble_writer(start, &found, ProcessMode::Embedded, front, &volume)?;
+    let writing =
+        WriterServices::start(storage, &engine, &server.instance, start, &process.socket_directory())?;
+    if let Some(build) = build {
+        build.prepare(&server.instance)?;
+        progress::mark_step("branch-prepared");
+    }
+    if let Some(origin) = origin.filter(|_| !process.serves_clients()) {
+        server.instance.shut_down();
+        writing.stop()?;
+        process.report(Ok(origin));
+        return Ok(());
+    }
+    process.announce_ready(volume.base_image_lsn().unwrap_or_default().get())?;
+    let ended = async {
+        tokio::select! {
+            () = signals::wait_for_stop_signal(false) => tracing::info!("stopping"),
+            // `Lsn::MAX` is never reached, so this completes only when the volume is closed.
+            Err(error) = volume.wait_durable_without_sending(Lsn::MAX) => tracing::error!(%error, "stopping"),
+        }
+        process.refuse_new_users();
+    };
+    server.run(Arc::new(volume.clone().into()), nodes, ended);
+    writing.stop()
+}

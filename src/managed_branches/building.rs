@@ -1,0 +1,153 @@
+//! Builds the clone of a branch or a moment. This runs in the clone's own process, because opening a volume sets the
+//! PostgreSQL version of the whole process.
+
+use super::ConnectToSocketFn;
+use super::child::ChildProcess;
+use super::folder::{Folder, HOLD_FILE};
+use super::list::OriginSummary;
+use crate::backup::archiving::{ARCHIVER_SOCKET, ENGINE_CLOCK_ZERO};
+use crate::backup::branch::SourceClusterState;
+use crate::backup::cloning::{self, FetchMode};
+use crate::backup::restore::RecoveryTarget;
+use crate::datadir::directory::{self, ProcessMode};
+use crate::datadir::requests::RequestConnection;
+use crate::datadir::topology::DataDirectory;
+use crate::datadir::{copies, disk_space, settings};
+use crate::error::{Context, Error, Result};
+use redoubt_archive::{
+    Archive, ArchiveError, ArchiveListingSource, ArchiveRequest, BaseImage, RestorePlan, RestoreTarget,
+    RetentionHoldRef, Time,
+};
+use redoubt_functions::Oid;
+use redoubt_page::Lsn;
+use redoubt_protocol::CopyCount;
+use redoubt_session::Instance;
+use redoubt_session::branches::{BranchPoint, InitScript};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// How to build a clone.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BuildSpec {
+    pub(super) source: OriginSource,
+    pub(super) init: Option<InitSpec>,
+    pub(super) is_reset: bool,
+}
+
+/// Where a new clone's origin comes from.
+#[derive(Serialize, Deserialize)]
+pub(super) enum OriginSource {
+    /// The archive of the cluster in `parent`.
+    Archive { parent: PathBuf, point: BranchPoint },
+    /// The origin of an existing branch, which may be older than the archive's window.
+    Branch { folder: Folder, origin: OriginSummary },
+}
+
+/// An init script, and the rights with which it runs.
+#[derive(Serialize, Deserialize)]
+pub(super) struct InitSpec {
+    pub(super) script: InitScript,
+    pub(super) owner: Oid,
+    /// The parent's current roles.
+    pub(super) roles: String,
+}
+
+impl BuildSpec {
+    /// Creates the clone's data directory. The folder is not in use before its build has been reported, so this needs
+    /// no staging.
+    pub(crate) fn create_clone(
+        &self,
+        process: &ChildProcess,
+        connect: ConnectToSocketFn,
+    ) -> Result<OriginSummary> {
+        let (folder, start) = (&process.spec.folder, process.server_options());
+        drop(directory::begin_initialization(&start.directory)?);
+        let data = DataDirectory::for_start(&start.directory, ProcessMode::Embedded)?;
+        // More copies on the same disk would protect against little.
+        copies::record_copy_count(&data, Some(CopyCount::One))?;
+        let (image, origin) = match &self.source {
+            OriginSource::Archive { parent, point } => {
+                let (archive, plan) = plan_clone(parent, point, connect)?;
+                create_origin(process, &archive, &plan.with_packed_changes())?
+            }
+            OriginSource::Branch { folder: old, origin } => {
+                if old.0.join(HOLD_FILE).exists() {
+                    folder.write_json(HOLD_FILE, &old.read_json::<RetentionHoldRef>(HOLD_FILE)?)?;
+                }
+                (BaseImage::duplicate(&old.origin_dir(), &folder.origin_dir())?, *origin)
+            }
+        };
+        let settings = settings::load_settings(&start, true)?;
+        cloning::create_volume(&image, &data, &settings, SourceClusterState::MayHaveAdvanced)?;
+        directory::finish_initialization(&start.directory, ProcessMode::Embedded)?;
+        Ok(origin)
+    }
+
+    /// Removes what a clone must not inherit, and runs the init script.
+    pub(crate) fn prepare(&self, instance: &Arc<Instance>) -> Result<()> {
+        let init = self.init.as_ref();
+        Ok(instance
+            .prepare_branch(init.map(|init| &*init.roles), init.map(|init| (&init.script, init.owner)))?)
+    }
+}
+
+/// Plans the way to a point. The writer is asked to archive its latest commits only if the point needs them.
+fn plan_clone(
+    parent: &Path,
+    point: &BranchPoint,
+    connect: ConnectToSocketFn,
+) -> Result<(Archive, RestorePlan)> {
+    let target = match point {
+        BranchPoint::Present => RecoveryTarget::Log(RestoreTarget::Lsn(flush_archiver(parent, connect)?)),
+        BranchPoint::Time(time_us) => {
+            RecoveryTarget::Log(RestoreTarget::Time(Time(time_us.saturating_add(ENGINE_CLOCK_ZERO.0))))
+        }
+        BranchPoint::Lsn(lsn) => RecoveryTarget::Log(RestoreTarget::Lsn(*lsn)),
+        BranchPoint::RestorePoint(name) => RecoveryTarget::Log(RestoreTarget::RestorePoint(name.clone())),
+        BranchPoint::Snapshot(name) => RecoveryTarget::Snapshot(name.clone()),
+    };
+    let place = parent.to_str().ok_or("the path of the data directory is not UTF-8")?;
+    let plan = || target.plan(place, ArchiveListingSource::SavedListing);
+    let may_be_recent = matches!(point, BranchPoint::Time(_) | BranchPoint::Lsn(_));
+    match plan() {
+        Err(Error::Archive(ArchiveError::Unsatisfiable(_)) | Error::Rejected(_))
+            if may_be_recent && flush_archiver(parent, connect).is_ok() =>
+        {
+            plan()
+        }
+        planned => planned,
+    }
+}
+
+/// Makes the writer archive all its commits, and returns the LSN that they reach.
+fn flush_archiver(parent: &Path, connect: ConnectToSocketFn) -> Result<Lsn> {
+    let dir = parent.to_owned();
+    let reconnect = move || connect(&dir, None, ARCHIVER_SOCKET);
+    let stream = reconnect().map_err(|error| Error::connect_failed("writer", parent, error))?;
+    let flushed = RequestConnection::with_reconnect(stream, reconnect).request(&ArchiveRequest::Flush, None);
+    flushed.map(Lsn::new).context("could not archive the latest commits")
+}
+
+/// Creates an origin that links to the archive's objects if they are on the same disk, and otherwise reads them on
+/// demand.
+fn create_origin(
+    process: &ChildProcess,
+    archive: &Archive,
+    plan: &RestorePlan,
+) -> Result<(BaseImage, OriginSummary)> {
+    let folder = &process.spec.folder;
+    let can_link = archive.location().directory().is_some_and(|at| disk_space::is_same_disk(at, &folder.0));
+    let mode = if can_link { FetchMode::LinkOrCopy } else { FetchMode::OnDemand };
+    let image = cloning::create_origin(archive, plan, mode, &folder.data_dir())?;
+    let mut origin = OriginSummary { lsn: image.lsn().get(), held_bytes: 0 };
+    // A moment's hold stays unconfirmed, so that it expires if this machine is lost. A branch publishes its index, so
+    // that the archive keeps only the objects that the branch needs.
+    if let Some(hold) = image.retention_hold().filter(|_| process.spec.name.is_some()) {
+        folder.write_json(HOLD_FILE, &hold)?;
+        let owner = format!("{} in {}", process.spec.label(), cloning::describe_place(&folder.0)?);
+        image.publish_to_archive(&folder.origin_dir(), &owner)?;
+        origin.held_bytes = archive.base_backup_bytes(plan);
+    }
+    Ok((image, origin))
+}

@@ -1,0 +1,198 @@
+//! The inside of a branch's or a moment's process: its instructions, its report, and the reasons for which it stops.
+
+use super::building::BuildSpec;
+use super::failure::Failure;
+use super::folder::Folder;
+use super::list::OriginSummary;
+use crate::datadir::options::ServerOptions;
+use crate::datadir::requests::{self, RequestConnection};
+use crate::error::{Error, Result};
+use crate::signals;
+use redoubt_archive::{CachedBaseImage, DiskSpace};
+use redoubt_error::{PgError, code};
+use redoubt_session::branch_access::BranchMode;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+/// The hidden command that runs a branch or a moment.
+pub(crate) const PROCESS_COMMAND: &str = "branch-process";
+/// The port in the name of the private socket.
+pub(super) const PORT: u16 = 5432;
+/// The request socket that exists exactly while the process accepts connections.
+pub(super) const CONTROL_SOCKET: &str = "ready";
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a process may take to end its sessions and flush its log. It then exits, as in a crash.
+const STOP_GRACE: Duration = Duration::from_secs(5);
+
+/// What the parent tells a new process, as the first line of its standard input.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ChildSpec {
+    pub(super) folder: Folder,
+    /// The branch's name, or `None` for a moment.
+    pub(super) name: Option<String>,
+    pub(super) has_outside_access: bool,
+    pub(super) settings: Vec<String>,
+    pub(super) cache_bytes: u64,
+    /// The free disk space below which the process stops. `None` stands for the disk's margin.
+    pub(super) disk_reserve_bytes: Option<u64>,
+    /// Set if the folder has no clone yet.
+    pub(crate) build: Option<BuildSpec>,
+}
+
+/// A request to a running process.
+#[derive(Serialize, Deserialize)]
+pub(super) enum ControlRequest {
+    /// Asks for the LSN from which the clone starts. A process that has other rights than these stops instead.
+    Check {
+        has_outside_access: bool,
+    },
+    Stop,
+}
+
+/// This process, as a branch or a moment.
+pub(crate) struct ChildProcess {
+    pub(crate) spec: ChildSpec,
+    lifeline: UnixStream,
+    /// The open folder, through which the sockets have short paths.
+    folder_handle: File,
+    is_serving: AtomicBool,
+}
+
+impl ChildSpec {
+    pub(super) fn label(&self) -> String {
+        self.name.as_ref().map_or("the moment".into(), |name| format!("branch \"{name}\""))
+    }
+}
+
+impl ChildProcess {
+    /// Reads the instructions, and enters the safe mode of a branch or a moment. From now on the process stops when its
+    /// parent does, or when the disk is nearly full.
+    pub(crate) fn enter() -> Result<Arc<Self>> {
+        let (lifeline, mut line) = (UnixStream::from(signals::original_stdin()?), String::new());
+        BufReader::new(&lifeline).read_line(&mut line)?;
+        let spec: ChildSpec = serde_json::from_str(&line)?;
+        match spec.name.clone() {
+            Some(name) => BranchMode::Branch { name, has_outside_access: spec.has_outside_access }.enter(),
+            None => BranchMode::Moment.enter(),
+        }
+        CachedBaseImage::set_strict_cache_limit(spec.cache_bytes);
+        let _only_for_display = rustix::thread::set_name(c"redoubt-branch");
+        // When memory runs out, the kernel should kill a branch and not its parent.
+        let _not_permitted = fs::write("/proc/self/oom_score_adj", "1000");
+        let folder_handle = File::open(&spec.folder.0)?;
+        let process = Arc::new(Self { spec, lifeline, folder_handle, is_serving: AtomicBool::new(false) });
+        process.stop_if_disk_is_low();
+        let (orphaned, watched) = (process.clone(), process.clone());
+        signals::on_stdin_closed(move || orphaned.stop()).map_err(Error::ThreadSpawn)?;
+        let watch = move || {
+            loop {
+                thread::park_timeout(DISK_CHECK_INTERVAL);
+                watched.stop_if_disk_is_low();
+            }
+        };
+        thread::Builder::new()
+            .name("redoubt-disk".into())
+            .spawn::<_, ()>(watch)
+            .map_err(Error::ThreadSpawn)?;
+        Ok(process)
+    }
+
+    /// Whether the process accepts connections once its clone is built. A branch is started anew, so that no memory of
+    /// its init script remains.
+    pub(crate) fn serves_clients(&self) -> bool {
+        self.spec.build.is_none() || self.spec.name.is_none()
+    }
+
+    /// Returns a short path to the folder, for its sockets.
+    pub(crate) fn socket_directory(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.folder_handle.as_raw_fd()).into()
+    }
+
+    pub(crate) fn server_options(&self) -> ServerOptions {
+        let socket = format!("unix_socket_directories={}", self.socket_directory().display());
+        ServerOptions {
+            directory: self.spec.folder.data_dir(),
+            port: Some(PORT),
+            settings: self.spec.settings.iter().cloned().chain([socket]).collect(),
+            ..ServerOptions::default()
+        }
+    }
+
+    /// Opens the control socket, and tells the parent that clients may connect.
+    pub(crate) fn announce_ready(self: &Arc<Self>, start_lsn: u64) -> Result<()> {
+        let process = self.clone();
+        let handle = move |request, call: RequestConnection| match request {
+            ControlRequest::Check { has_outside_access }
+                if has_outside_access == process.spec.has_outside_access =>
+            {
+                call.respond(Ok(start_lsn));
+            }
+            _ => {
+                drop(call);
+                process.stop();
+            }
+        };
+        requests::serve(&self.spec.folder.0, CONTROL_SOCKET, handle)?;
+        self.is_serving.store(true, Ordering::SeqCst);
+        self.report(Ok(OriginSummary { lsn: start_lsn, held_bytes: 0 }));
+        Ok(())
+    }
+
+    /// Sends the parent the outcome of the start or of the build. It reads only the first report.
+    pub(crate) fn report(&self, outcome: Result<OriginSummary>) {
+        let line =
+            serde_json::to_string(&outcome.map_err(Failure::from)).expect("texts and numbers are JSON");
+        let _parent_has_gone = (&self.lifeline).write_all((line + "\n").as_bytes());
+    }
+
+    /// Whether the parent has been told that clients may connect.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is_serving.load(Ordering::SeqCst)
+    }
+
+    /// Makes the next login start a new process, once this one has ended.
+    pub(crate) fn refuse_new_users(&self) {
+        let _absent = fs::remove_file(self.socket_directory().join(CONTROL_SOCKET));
+    }
+
+    /// Ends the process. Only a branch that has had clients has anything to save.
+    fn stop(&self) -> ! {
+        self.refuse_new_users();
+        if self.is_serving() && self.spec.name.is_some() {
+            signals::request_stop();
+            let began = std::time::Instant::now();
+            while began.elapsed() < STOP_GRACE {
+                thread::park_timeout(STOP_GRACE);
+            }
+        }
+        std::process::exit(0)
+    }
+
+    fn stop_if_disk_is_low(&self) {
+        let Some(disk) = DiskSpace::measure(&self.socket_directory()) else { return };
+        let mut reserve_bytes = self.spec.disk_reserve_bytes.unwrap_or(disk.margin_bytes);
+        // A reset must be possible for the branch that has used up the space.
+        if self.spec.build.as_ref().is_some_and(|build| build.is_reset) {
+            reserve_bytes /= 2;
+        }
+        if disk.free_bytes >= reserve_bytes {
+            return;
+        }
+        let (label, free_mb, reserve_mb) = (self.spec.label(), disk.free_bytes >> 20, reserve_bytes >> 20);
+        let message = format!(
+            "{label} cannot run: {free_mb} MB of the disk are free, and {reserve_mb} MB are reserved"
+        );
+        tracing::warn!("{message}");
+        let hint = "Drop or reset a branch, free other space, or lower redoubt.branch_disk_reserve.";
+        self.report(Err(PgError::new(code::DISK_FULL, message).hint(hint).into()));
+        self.stop();
+    }
+}
