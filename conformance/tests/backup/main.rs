@@ -3,13 +3,16 @@
 
 mod backtrack;
 mod base_backups;
+mod branch_access;
 mod branches;
 mod clocks;
 mod clones;
 mod faults;
+mod managed_branches;
 mod merging;
 mod operating;
 mod ownership;
+mod past;
 mod paused;
 mod point_in_time;
 mod preconditions;

@@ -4,6 +4,7 @@
 mod commands;
 mod extension;
 mod long_jobs;
+mod managed_branches;
 mod on_demand;
 mod outages;
 mod region;

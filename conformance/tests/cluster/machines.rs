@@ -9,6 +9,7 @@ mod duplicates;
 mod environment_changes;
 mod joining;
 mod loopback;
+mod managed_branches;
 mod metadata;
 mod monitoring;
 mod on_demand;

@@ -2,6 +2,7 @@
 
 mod full_disk;
 mod full_disk_recovery;
+mod managed_branches;
 #[path = "../cluster/network.rs"]
 mod network;
 mod pairs;

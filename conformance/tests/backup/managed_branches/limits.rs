@@ -1,0 +1,75 @@
+//! Tests the limits on the processes and the lifetime of branches and moments.
+
+use super::{
+    ROWS, assert_refused, branch, folder_count, open_session, process_ids, query, start_parent, states,
+    try_branch, try_query,
+};
+use crate::{DataDir, set_and_reload, wait_until};
+
+#[test]
+fn an_idle_branch_makes_room_and_a_busy_one_does_not() {
+    let home = DataDir::new("running");
+    let (server, dir) = (start_parent(&home, &["redoubt.max_running_branches=1"]), &home.0);
+    ["a", "b"].into_iter().for_each(|name| branch(dir, &["create", name]));
+    query(&server, "a", "SET synchronous_commit = off; INSERT INTO t VALUES (2)");
+    let mut session = open_session(&server, "b");
+    assert_eq!(states(dir), "a:idle b:running");
+    set_and_reload(&server, "redoubt.branch_idle_timeout", "1s");
+    // The refusal comes after a wait that is longer than the timeout.
+    assert_refused(try_query(&server, "a", ROWS), "redoubt.max_running_branches");
+    assert_eq!(session.run("SELECT;"), "00000");
+    branch(dir, &["reset", "b"]);
+    assert_eq!(query(&server, "a", ROWS), "1,2");
+    wait_until("the idle branch stops", || states(dir) == "a:idle b:idle");
+    assert_eq!(process_ids(dir), [""; 0]);
+}
+
+#[test]
+fn an_expired_branch_ends_its_sessions_and_frees_its_name() {
+    let home = DataDir::new("expiry");
+    let (server, dir) = (start_parent(&home, &[]), &home.0);
+    branch(dir, &["create", "kept", "--expires", "3 days"]);
+    // On a slow machine a branch may expire before its first session.
+    let has_session = |seconds: &u32| {
+        try_branch(dir, &["create", "b", "--expires", &format!("{seconds} seconds")]).is_ok()
+            && try_query(&server, "b", "SELECT pg_sleep(600)")
+                .is_err_and(|error| error.contains("terminating"))
+    };
+    assert!([3, 10, 60].iter().any(has_session));
+    assert_refused(try_query(&server, "b", ROWS), "does not exist");
+    wait_until("its files go", || folder_count(dir) == 1);
+    assert_eq!(states(dir), "kept:idle");
+    branch(dir, &["create", "b"]);
+}
+
+#[test]
+fn moments_are_shared_limited_and_dropped_when_idle() {
+    let home = DataDir::new("moments");
+    let (server, dir) = (start_parent(&home, &["redoubt.max_moments=1"]), &home.0);
+    let [first, second] =
+        [2, 3].map(|n| server.psql(&format!("INSERT INTO t VALUES ({n}); COMMIT; SELECT pg_switch_wal()")));
+    assert_eq!(query(&server, &first, ROWS), "1,2");
+    let (mut session, ids) = (open_session(&server, &first), process_ids(dir));
+    assert_eq!((query(&server, &first, ROWS), process_ids(dir), ids.len()), ("1,2".into(), ids.clone(), 1));
+    assert_refused(try_query(&server, &second, ROWS), "redoubt.max_moments");
+    assert_eq!(session.run("SELECT;"), "00000");
+    drop(session);
+    assert_eq!((query(&server, &second, ROWS), states(dir)), ("1,2,3".into(), String::new()));
+    set_and_reload(&server, "redoubt.branch_idle_timeout", "1s");
+    wait_until("the moments go", || folder_count(dir) == 0 && process_ids(dir).is_empty());
+}
+
+#[test]
+fn concurrent_logins_start_one_process() {
+    let home = DataDir::new("crowd");
+    let (server, dir) = (start_parent(&home, &[]), &home.0);
+    branch(dir, &["create", "b"]);
+    let moment = server.psql("SELECT pg_switch_wal()");
+    std::thread::scope(|scope| {
+        for name in ["b", &moment].repeat(5) {
+            let server = &server;
+            scope.spawn(move || assert_eq!(query(server, name, ROWS), "1"));
+        }
+    });
+    assert_eq!(process_ids(dir).len(), 2);
+}

@@ -1,0 +1,120 @@
+//! Tests that a branch outlives whatever happens to its parent, and that its process does not.
+
+use super::{ROWS, branch, folder_count, list, open_session, process_ids, query, start_parent, try_query};
+use crate::{
+    DataDir, archive_folder, archive_objects, run_redoubt, s3, set_and_reload, start, start_with_env,
+    wait_until,
+};
+use redoubt_conformance::{Server, redoubt_binary};
+use std::fs;
+use std::process::Command;
+
+fn wait_for_rows(server: &Server, rows: &str) {
+    wait_until("the branch answers", || try_query(server, "b", ROWS).as_deref() == Ok(rows));
+}
+
+#[test]
+fn a_branch_survives_a_kill_a_backtrack_and_an_upgrade_of_its_parent() {
+    let home = DataDir::new("survival");
+    let (server, dir) = (start_parent(&home, &[]), &home.0);
+    server.psql("SELECT pg_create_restore_point('before')");
+    let role = server.psql("INSERT INTO t VALUES (2); CREATE ROLE r; SELECT 'r'::regrole::oid");
+    branch(dir, &["create", "b"]);
+    let mut session = open_session(&server, "b");
+    assert_eq!(session.run("INSERT INTO t VALUES (10);"), "00000");
+    query(&server, &server.psql("SELECT pg_switch_wal()"), ROWS);
+    server.kill();
+    wait_until("the processes end with their parent", || process_ids(dir).is_empty());
+    let server = start(dir, &[]);
+    assert_eq!(query(&server, "b", ROWS), "1,2,10");
+    wait_until("the moment goes", || folder_count(dir) == 1);
+
+    run_redoubt(&["backtrack", "--name", "before"], dir).expect("backtracked");
+    wait_for_rows(&server, "1,2,10");
+    assert_eq!(server.psql(&format!("CREATE ROLE s; SELECT 's'::regrole::oid > {role}; {ROWS}")), "t\n1");
+
+    run_redoubt(&["upgrade-postgres", "--to", "18"], dir).expect("upgraded");
+    wait_for_rows(&server, "1,2,10");
+    let major = || query(&server, "b", "SELECT current_setting('server_version_num')::int / 10000");
+    assert_eq!(major(), "15");
+    branch(dir, &["reset", "b", "--to-start"]);
+    assert_eq!((major(), query(&server, "b", ROWS)), ("15".into(), "1,2".into()));
+    branch(dir, &["reset", "b"]);
+    assert_eq!((major(), query(&server, "b", ROWS)), ("18".into(), "1".into()));
+
+    let restored = DataDir::new("restored");
+    crate::restore(dir, &[], &restored.0).expect("restored");
+    assert_eq!(list(&restored.0).len(), 0);
+}
+
+#[test]
+fn a_branch_survives_a_failover() {
+    let home = DataDir::new("failover");
+    let (server, dir) = (start_parent(&home, &["--processes", "--readers=1"]), &home.0);
+    branch(dir, &["create", "b"]);
+    query(&server, "b", "INSERT INTO t VALUES (10)");
+    wait_until("a reader takes over", || run_redoubt(&["ctl", "failover"], dir).is_ok());
+    wait_for_rows(&server, "1,10");
+    server.psql("INSERT INTO t VALUES (2)");
+    branch(dir, &["reset", "b"]);
+    assert_eq!(query(&server, "b", ROWS), "1,2");
+    assert_eq!(server.stop(), Some(0));
+    assert_eq!(process_ids(dir), [""; 0]);
+}
+
+#[test]
+fn a_branch_outlives_the_archives_window_and_a_move_of_the_directory() {
+    let home = DataDir::new("window");
+    let (server, dir) = (start_parent(&home, &[]), &home.0);
+    branch(dir, &["create", "b"]);
+    let (images, size) =
+        (archive_objects(&archive_folder(dir), "images"), |kind: &str| list(dir)[0][kind].as_u64());
+    let own_bytes = size("own_bytes");
+    assert!(size("shared_bytes") > Some(0));
+    server.psql("INSERT INTO t VALUES (2)");
+    run_redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
+    set_and_reload(&server, "redoubt.archive_retention", "1s");
+    wait_until("the first base backup expires", || !images.iter().any(|object| object.exists()));
+    assert!(size("own_bytes") > own_bytes);
+    assert_eq!(server.stop(), Some(0));
+    let moved = dir.with_file_name("moved");
+    fs::rename(dir, &moved).expect("renamed");
+    let server = start(&moved, &[]);
+    assert_eq!(query(&server, "b", &format!("INSERT INTO t VALUES (10); {ROWS}")), "1,10");
+    branch(&moved, &["reset", "b", "--to-start"]);
+    assert_eq!(query(&server, "b", ROWS), "1");
+}
+
+#[test]
+fn a_branch_of_an_encrypted_cluster_is_encrypted_and_its_keys_are_listed() {
+    const SECRET: &str = "Qz7-not-for-the-disk";
+    let home = DataDir::new("encrypted");
+    let (dir, keys) = (&home.0, home.0.with_extension("keys"));
+    let run = |words: &[&str]| {
+        let mut command = Command::new(redoubt_binary());
+        let output = s3::set_credentials(&mut command)
+            .args(words)
+            .env("PGDATA", dir)
+            .env("REDOUBT_KEY_FILE", &keys)
+            .output();
+        let output = output.expect("the binary starts");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let (old, new) = (run(&["ctl", "key", "new"]), run(&["ctl", "key", "new"]));
+    fs::write(&keys, &old).expect("written");
+    let server = start_with_env(dir, &["--copies=1"], |command| command.env("REDOUBT_KEY_FILE", &keys));
+    branch(dir, &["create", "b"]);
+    query(&server, "b", &format!("CREATE TABLE secrets AS SELECT '{SECRET}'::text"));
+    let found = Command::new("grep").args(["-rlaF", SECRET]).arg(dir).output().expect("grep runs").stdout;
+    assert_eq!(String::from_utf8_lossy(&found), "");
+
+    fs::write(&keys, [&*new, &old].concat()).expect("written");
+    assert!(run(&["ctl", "key", "rotate"]).contains("its branch b also needs master key"));
+    server.psql("SELECT pg_reload_conf()");
+    run_redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
+    branch(dir, &["reset", "b"]);
+    assert!(!run(&["ctl", "key", "status"]).contains("its branch"));
+    fs::write(&keys, &new).expect("written");
+    assert_eq!(query(&server, "b", "SELECT to_regclass('secrets') IS NULL"), "t");
+}
