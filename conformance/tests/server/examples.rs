@@ -16,13 +16,13 @@ macro_rules! pages {
         $(
             #[test]
             fn $page() {
-                run_examples(stringify!($page));
+                run_examples(&stringify!($page).replace('_', "-"));
             }
         )*
     };
 }
 
-pages!(analytics backup cluster extensions limits migrating monitoring operations repair replication rewriting security settings upgrading);
+pages!(analytics backup branches branch_access cluster extensions limits migrating monitoring operations past repair replication rewriting security settings upgrading);
 
 #[test]
 fn every_page_with_examples_has_a_script() {
@@ -31,7 +31,7 @@ fn every_page_with_examples_has_a_script() {
         if let Some(page) = name.strip_suffix(".md")
             && !examples(&read(&format!("docs/{name}"))).is_empty()
         {
-            let is_tested = PAGES_WITH_SCRIPTS.contains(&page) || TESTED_ELSEWHERE.contains(&page);
+            let is_tested = PAGES_WITH_SCRIPTS.contains(&&*page.replace('-', "_")) || TESTED_ELSEWHERE.contains(&page);
             assert!(is_tested, "no script runs the examples of docs/{name}");
         }
     }
