@@ -84,6 +84,9 @@ impl MembershipDriver {
         transport: &dyn Transport,
     ) -> bool {
         if opening.is_sealed() {
+            let mut machine = self.state_machine.lock();
+            machine.update_reachability(self.now_ms(), unreachable.iter().copied());
+            machine.assist_stalled_recovery(opening);
             return false;
         }
         let active = read_volume_record(metadata).ok().map(|(record, _)| record.nodes.into_iter().collect());

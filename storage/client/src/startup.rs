@@ -301,7 +301,7 @@ impl Volume {
                 Recovery::begin(&record, &options, metadata.clone(), transport.clone(), receiver.clone())?;
             match recovery.run(&changes, options.early_read_lease.is_some()) {
                 Ok(()) => break (record, changes, recovery),
-                Err(error) if recovery.failed_on_stale_metadata() && retries.next().is_some() => {
+                Err(error) if recovery.may_be_retried() && retries.next().is_some() => {
                     tracing::warn!(%error, "retrying to open the volume");
                     Self::verify_layout(&options.nodes, &*metadata, &*transport, receiver)?;
                 }

@@ -45,7 +45,8 @@ pub enum RecoveryState {
     Truncating,
     /// Recovery is complete, and a writer may start.
     Open,
-    /// Another recovery has a newer epoch, or may have the same one.
+    /// Another recovery has a newer epoch. With the recovery's own epoch: another may have the same one, or this one
+    /// cannot act on its reports. A new recovery may succeed then.
     Fenced(VolumeEpoch),
     /// The states that the segments reported do not determine where the log ends. `MembershipCore::assist_stalled_recovery`
     /// resolves the `NewerMembership` case.
@@ -223,8 +224,7 @@ impl RecoveryCore {
         }
         let RejectReason::Fenced { current } = refused.reason else { return };
         if current > self.epoch && self.state != RecoveryState::Open {
-            self.state = RecoveryState::Fenced(current);
-            self.outputs.clear();
+            self.end_for_new_recovery(current);
         }
     }
 
@@ -275,8 +275,7 @@ impl RecoveryCore {
         }
         let Some(candidate) = group.segment_mut(report.from.segment) else { return };
         if is_contested {
-            self.state = RecoveryState::Fenced(epoch);
-            return self.outputs.clear();
+            return self.end_for_new_recovery(epoch);
         }
         candidate.history_epoch = report.history.epoch();
         candidate.membership_epoch = report.membership.epoch();

@@ -84,8 +84,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Whether this recovery attempt failed because the metadata store's contents were stale.
-    pub(super) fn failed_on_stale_metadata(&self) -> bool {
+    /// Whether this attempt failed because the metadata store's contents or the segments' reports were stale.
+    pub(super) fn may_be_retried(&self) -> bool {
         [RecoveryState::Fenced(self.epoch), RecoveryState::Undecidable(DecisionError::LayoutChanged)]
             .contains(self.state_machine.state())
     }

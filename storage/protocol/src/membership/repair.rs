@@ -42,8 +42,10 @@ enum RepairProgress {
 
 impl MembershipCore {
     /// Helps a recovery that is stuck because it cannot fence older writers on a write quorum of segments. Adopts any
-    /// newer memberships that segments report, and repairs protection groups.
+    /// newer memberships that segments report, and repairs protection groups. Ends a recovery whose decision relies on
+    /// segments that have gone since.
     pub fn assist_stalled_recovery(&mut self, opening: &mut RecoveryCore) {
+        opening.end_if_stranded(|pg, member| self.is_available(pg, member));
         if self.is_fenced || opening.is_sealed() || opening.has_failed() {
             return;
         }

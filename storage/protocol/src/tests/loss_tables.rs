@@ -1,4 +1,4 @@
-//! Tests that nothing relies on records or promises that a damaged segment has lost (README, rules 31 and 32).
+//! Tests that nothing relies on records or promises that a damaged segment has lost (README, rules 31 to 33).
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -254,5 +254,38 @@ fn a_full_segment_without_pages_confirms_its_report() {
             _ => None,
         });
         assert_eq!(status.map(|status| status.is_undamaged), Some(is_undamaged));
+    }
+}
+
+#[test]
+fn a_recovery_ends_if_only_another_one_can_use_the_available_write_quorum() {
+    let membership = six_members(1);
+    // Each case has the segments that have record 6, those that report damage, and those that are away afterwards.
+    for (ahead, damaged, away, has_ended) in [
+        (&[1][..], &[][..], &[1][..], true),
+        (&[1, 2], &[], &[1], false),
+        (&[1, 2], &[], &[1, 2], true),
+        (&[1], &[], &[1, 2, 3], false),
+        (&[1], &[6], &[2, 3], true),
+        (&[1, 2], &[6], &[2, 3], false),
+    ] {
+        let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+        for segment in 1..=6 {
+            let Message::SealReport(mut sent) = report(segment, &membership, !damaged.contains(&segment))
+            else {
+                unreachable!()
+            };
+            if ahead.contains(&segment) {
+                (sent.scl, sent.chain_base_lsn, sent.persisted_vdl) = (lsn(6), lsn(6), lsn(6));
+            }
+            recovery.on_message(&Message::SealReport(sent));
+        }
+        assert_eq!(*recovery.state(), RecoveryState::Copying);
+        recovery.end_if_stranded(|_, member| !away.contains(&member.segment.get()));
+        assert_eq!(
+            *recovery.state() == RecoveryState::Fenced(epoch(4)),
+            has_ended,
+            "{ahead:?}, {damaged:?}, {away:?}"
+        );
     }
 }

@@ -62,7 +62,7 @@ impl RecoveryCore {
         self.unconfirmed_ticks =
             if self.groups.iter().any(is_stuck) { self.unconfirmed_ticks + 1 } else { 0 };
         if self.unconfirmed_ticks > MAX_UNCONFIRMED_TICKS {
-            self.end_unconfirmed(self.epoch);
+            self.end_for_new_recovery(self.epoch);
         }
     }
 
@@ -96,7 +96,7 @@ impl RecoveryCore {
         // For early reads, the recovery itself copies records to the segment.
         let highest_scl = group.early_scl.map_or(reported_scl, |scl| scl.max(reported_scl));
         if status.volume_epoch != self.epoch || status.scl > highest_scl || !status.is_undamaged {
-            return self.end_unconfirmed(status.volume_epoch.max(self.epoch));
+            return self.end_for_new_recovery(status.volume_epoch.max(self.epoch));
         }
         if let Some(candidate) = group.segment_mut(status.from.segment) {
             self.has_progressed |= !core::mem::replace(&mut candidate.is_report_confirmed, true);
@@ -116,11 +116,6 @@ impl RecoveryCore {
 
     fn may_still_confirm(&self) -> bool {
         !self.is_sealed && !self.has_failed()
-    }
-
-    fn end_unconfirmed(&mut self, newest_epoch: VolumeEpoch) {
-        self.state = RecoveryState::Fenced(newest_epoch);
-        self.outputs.clear();
     }
 }
 

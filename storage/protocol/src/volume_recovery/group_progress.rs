@@ -17,6 +17,11 @@ impl SegmentProgress {
             seal_sent_tick: None,
         }
     }
+
+    /// Whether the segment is undamaged, and has all records up to `tail`.
+    pub(super) fn has_lsn(&self, tail: Lsn) -> bool {
+        self.is_undamaged && self.scl.is_some_and(|scl| scl >= tail)
+    }
 }
 
 impl GroupRecoveryProgress {
@@ -50,10 +55,15 @@ impl GroupRecoveryProgress {
 
     /// Whether a write quorum has all records up to `tail`.
     pub(super) fn write_quorum_has_lsn(&self, tail: Lsn) -> bool {
-        let has = |s: SegmentId| {
-            self.segments.iter().any(|c| c.segment == s && c.is_undamaged && c.scl.is_some_and(|l| l >= tail))
-        };
-        self.reports.membership.write_quorum().is_satisfied(has)
+        self.reports.membership.write_quorum().is_satisfied(|segment| self.segment_has_lsn(segment, tail))
+    }
+
+    pub(super) fn segment_has_lsn(&self, segment: SegmentId, tail: Lsn) -> bool {
+        self.segments.iter().any(|c| c.segment == segment && c.has_lsn(tail))
+    }
+
+    pub(super) fn has_reported_damage(&self, segment: SegmentId) -> bool {
+        self.reports.reports.iter().any(|r| r.from.segment == segment && !r.is_healthy())
     }
 
     /// Chooses a source segment that has all records up to `tail`. Each attempt picks a different segment.
@@ -63,9 +73,7 @@ impl GroupRecoveryProgress {
         base: VolumeEpoch,
         attempt: usize,
     ) -> Option<SegmentId> {
-        let holds = |c: &&SegmentProgress| {
-            c.is_undamaged && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail)
-        };
+        let holds = |c: &&SegmentProgress| c.has_lsn(tail) && c.history_epoch >= base;
         let mut holders: Vec<SegmentId> = self.segments.iter().filter(holds).map(|c| c.segment).collect();
         holders.sort_by_key(|segment| !self.reports.membership.is_full_segment(*segment));
         holders.get(attempt.checked_rem(holders.len())?).copied()

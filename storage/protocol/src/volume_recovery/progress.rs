@@ -1,7 +1,8 @@
 //! Handles a recovery's responses in batches. Checking whether the recovery can proceed involves all groups, which is
-//! too costly to repeat for each response.
+//! too costly to repeat for each response. Also ends a recovery that cannot proceed.
 
 use super::*;
+use crate::geometry::GroupMember;
 
 impl RecoveryCore {
     /// Handles a message from a segment.
@@ -22,5 +23,35 @@ impl RecoveryCore {
             RecoveryState::Truncating => self.open_if_history_durable(),
             _ => {}
         }
+    }
+
+    /// Ends the recovery if it cannot copy its records to a write quorum of some group, although one is available. The next
+    /// recovery decides without the missing segments (README, rule 33).
+    pub(crate) fn end_if_stranded(&mut self, is_available: impl Fn(PgId, &GroupMember) -> bool) {
+        let is_final =
+            self.state == RecoveryState::Copying && (self.is_sealed || self.is_serving_early_reads);
+        let Some(decision) = self.decision.as_ref().filter(|_| is_final) else { return };
+        let mut groups = (0_u32..).map(PgId::new).zip(&self.groups).zip(&decision.last_lsn_by_group);
+        let is_stranded = groups.any(|((pg, group), tail)| {
+            let membership = &group.reports.membership;
+            let is_up = |segment| membership.member(segment).is_some_and(|member| is_available(pg, member));
+            let has_source = group.segments.iter().any(|c| c.has_lsn(*tail) && is_up(c.segment));
+            // A segment that has reported damage is not asked again once sealing is complete.
+            let can_receive =
+                |segment| is_up(segment) && !(self.is_sealed && group.has_reported_damage(segment));
+            let can_count = |segment| can_receive(segment) || group.segment_has_lsn(segment, *tail);
+            !group.write_quorum_has_lsn(*tail)
+                && membership.write_quorum().is_satisfied(is_up)
+                && !(has_source && membership.write_quorum().is_satisfied(can_count))
+        });
+        if is_stranded {
+            self.end_for_new_recovery(self.epoch);
+        }
+    }
+
+    /// Ends the recovery. If `newest_epoch` is its own, the driver may start another one.
+    pub(super) fn end_for_new_recovery(&mut self, newest_epoch: VolumeEpoch) {
+        self.state = RecoveryState::Fenced(newest_epoch);
+        self.outputs.clear();
     }
 }

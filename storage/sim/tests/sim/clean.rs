@@ -39,6 +39,15 @@ fn the_next_250_seeds_pass() {
     check_seeds(250..500);
 }
 
+/// In these seeds, the only segments with a recovery's last records go away before they are copied.
+#[test]
+fn commits_resume_after_a_recovery_loses_its_sources() {
+    for seed in [100_041, 100_221] {
+        let options = Options { has_tail_segments: true, ..Options::default() };
+        assert_eq!(run(seed, &options, Trace::Off).failure, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn pipelined_batches_lose_no_data() {
     for seed in 0..40 {
