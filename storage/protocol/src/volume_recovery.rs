@@ -102,7 +102,7 @@ pub struct RecoveryCore {
     is_truncation_write_deferred: bool,
     next_request: u64,
     tick_count: usize,
-    /// For how many ticks a write quorum has been unable to confirm the decision of the early reads.
+    /// For how many ticks a write quorum has not confirmed its reports.
     unconfirmed_ticks: usize,
     outputs: VecDeque<(Address, Message)>,
     bugs: BugInjection,

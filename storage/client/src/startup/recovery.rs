@@ -170,6 +170,11 @@ impl Recovery {
             .into_iter()
             .for_each(|ask| transport.send(ask.node, Message::SegmentLookup(ask)));
         match state_machine.state() {
+            RecoveryState::Fenced(by) if *by == self.epoch => {
+                let reason =
+                    "the nodes' reports to this recovery no longer hold, so the volume needs another";
+                return Err(OpenError::Unavailable(reason.into()));
+            }
             RecoveryState::Fenced(by) => return Err(OpenError::Superseded { newer_epoch: *by }),
             // The next tick adopts the newer membership.
             RecoveryState::Undecidable(DecisionError::NewerMembership(_)) => {}

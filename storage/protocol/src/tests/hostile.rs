@@ -335,7 +335,7 @@ fn a_segment_survives_arbitrary_messages() {
 fn recovery_and_writer_survive_arbitrary_messages() {
     let mut rng = Rng::new(32);
     let (mut decided, mut opened) = (0, 0);
-    for _ in 0..3_000 {
+    for _ in 0..4_000 {
         let epoch = VolumeEpoch::new(7);
         let mut core = RecoveryCore::start(epoch, 100, [six_members(1)].to_vec());
         for segment in 1..=6 {
@@ -352,7 +352,13 @@ fn recovery_and_writer_survive_arbitrary_messages() {
             if rng.percent_chance(10) {
                 core.on_tick();
             }
-            while core.poll_output().is_some() {}
+            while let Some((to, sent)) = core.poll_output() {
+                if let Message::StatusRequest(StatusRequest { request, .. }) = sent {
+                    let scl = if rng.percent_chance(95) { 0 } else { u64::MAX >> 1 };
+                    let status = super::writer_tables::status(to.segment.get(), scl, 7, 1);
+                    core.on_message(&Message::Status(Status { request, volume_epoch: epoch, ..status }));
+                }
+            }
         }
         if *core.state() != RecoveryState::Open {
             continue;

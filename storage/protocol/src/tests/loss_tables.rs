@@ -96,6 +96,7 @@ fn a_recovery_asks_damaged_segments_again_while_it_lacks_a_quorum() {
     assert_eq!(Vec::from_iter(seals.map(|seal| seal.address().segment.get())), [4, 5, 6]);
     assert!(!recovery.is_sealed());
     recovery.on_message(&report(5, &membership, true));
+    confirm_with(&mut recovery, |_| Some((4, 5)));
     assert_eq!(*recovery.state(), RecoveryState::Truncating);
 }
 
@@ -222,7 +223,7 @@ fn early_reads_truncate_no_record_that_a_lost_promise_let_the_old_writer_commit(
             (late.scl, late.chain_base_lsn) = (lsn(late_scl), lsn(late_scl));
             recovery.on_message(&Message::SealReport(late));
         }
-        for _ in 0..30 {
+        for _ in 0..130 {
             confirm_with(&mut recovery, |segment| match segment {
                 1 => first,
                 2 | 3 => Some((4, 5)),
@@ -280,12 +281,42 @@ fn a_recovery_ends_if_only_another_one_can_use_the_available_write_quorum() {
             }
             recovery.on_message(&Message::SealReport(sent));
         }
-        assert_eq!(*recovery.state(), RecoveryState::Copying);
+        recovery.on_tick();
+        confirm_with(&mut recovery, |_| Some((4, 5)));
+        assert!(recovery.is_sealed() && *recovery.state() == RecoveryState::Copying);
         recovery.end_if_stranded(|_, member| !away.contains(&member.segment.get()));
         assert_eq!(
             *recovery.state() == RecoveryState::Fenced(epoch(4)),
             has_ended,
             "{ahead:?}, {damaged:?}, {away:?}"
         );
+    }
+}
+
+#[test]
+fn a_damaged_report_needs_the_same_confirmation_as_a_missing_one() {
+    let membership = six_members(1);
+    let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+    (1..=6).for_each(|segment| recovery.on_message(&report(segment, &membership, segment <= 4)));
+    recovery.on_tick();
+    confirm_with(&mut recovery, |segment| Some(if segment <= 2 { (3, 6) } else { (4, 5) }));
+    assert_eq!(*recovery.state(), RecoveryState::Fenced(epoch(4)));
+}
+
+#[test]
+fn early_reads_end_only_if_a_write_quorum_has_reported_and_does_not_confirm() {
+    let membership = six_members(1);
+    // The first segment falls silent after its report. Each case says whether the fourth is undamaged.
+    for is_undamaged in [true, false] {
+        let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+        recovery.request_early_reads();
+        (1..=3).for_each(|segment| recovery.on_message(&report(segment, &membership, true)));
+        recovery.on_tick();
+        recovery.on_message(&report(4, &membership, is_undamaged));
+        for _ in 0..130 {
+            confirm_with(&mut recovery, |segment| (segment > 1).then_some((4, 5)));
+            recovery.on_tick();
+        }
+        assert_eq!(*recovery.state() == RecoveryState::Fenced(epoch(4)), is_undamaged);
     }
 }

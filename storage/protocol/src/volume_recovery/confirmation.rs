@@ -1,4 +1,4 @@
-//! Confirms the reports of a group in which a segment is silent (README, rule 32).
+//! Confirms the reports of a group in which a segment is silent or damaged (README, rule 32).
 //!
 //! A segment may lose its promise before enough peers have made theirs to remind it. It then acknowledges records to the old
 //! writer that its report does not list. Once a write quorum has promised, no segment can forget any more, so a status
@@ -9,9 +9,8 @@ use crate::recovery_decision::voting_reports;
 
 /// The bit that marks a status request as a confirmation. No higher bit is set.
 const CONFIRMATION_REQUEST_BIT: u64 = 1 << 52;
-/// How many ticks a recovery that serves early reads waits for the segments on which it decided, once it has a write quorum
-/// without them.
-const MAX_UNCONFIRMED_TICKS: usize = 20;
+/// How many ticks a recovery waits for confirmations, once a write quorum of undamaged segments has reported.
+const MAX_UNCONFIRMED_TICKS: usize = 120;
 
 /// Whether a status request is a recovery's, and asks whether the segment's seal report still holds.
 pub(crate) fn is_confirmation_request(request: RequestId) -> bool {
@@ -28,9 +27,7 @@ impl RecoveryCore {
 
     /// Whether no older writer can have committed a record that the decision lacks.
     pub(super) fn are_reports_confirmed(&self) -> bool {
-        self.groups.iter().all(|group| {
-            !group.needs_confirmation() || group.is_write_quorum_confirmed() && self.is_scl_confirmed(group)
-        })
+        self.groups.iter().all(|group| self.is_confirmed(group))
     }
 
     /// Whether confirmations have been requested in any group.
@@ -49,16 +46,15 @@ impl RecoveryCore {
         }
     }
 
-    /// Repeats the requests that have no response. Ends the recovery if it has long had a write quorum, but cannot confirm
-    /// the decision of its early reads: another recovery can decide on that quorum.
+    /// Repeats the requests that have no response. Ends the recovery if segments have long been silent since their reports.
+    /// Another recovery can decide or repair without them.
     pub(super) fn tick_confirmations(&mut self) {
         if !self.may_still_confirm() {
             return;
         }
         (0..self.groups.len() as u32).for_each(|pg| self.request_confirmations(PgId::new(pg)));
-        let is_stuck = |group: &GroupRecoveryProgress| {
-            group.early_scl.is_some() && group.is_write_quorum_confirmed() && !self.is_scl_confirmed(group)
-        };
+        let is_stuck =
+            |group: &GroupRecoveryProgress| group.is_sealed(self.bugs) && !self.is_confirmed(group);
         self.unconfirmed_ticks =
             if self.groups.iter().any(is_stuck) { self.unconfirmed_ticks + 1 } else { 0 };
         if self.unconfirmed_ticks > MAX_UNCONFIRMED_TICKS {
@@ -103,6 +99,10 @@ impl RecoveryCore {
         }
     }
 
+    fn is_confirmed(&self, group: &GroupRecoveryProgress) -> bool {
+        !group.needs_confirmation() || group.is_write_quorum_confirmed() && self.is_scl_confirmed(group)
+    }
+
     /// Whether a read quorum has confirmed that it has no record beyond those that the decision considers.
     fn is_scl_confirmed(&self, group: &GroupRecoveryProgress) -> bool {
         let is_considered = |segment| {
@@ -126,8 +126,9 @@ impl GroupRecoveryProgress {
         self.segments.iter_mut().for_each(|c| c.is_report_confirmed = false);
     }
 
+    /// Whether a segment is silent or damaged. The decision considers the records of neither.
     fn lacks_report(&self) -> bool {
-        self.reports.reports.len() < self.segments.len()
+        self.segments.iter().any(|c| !c.is_undamaged)
     }
 
     fn needs_confirmation(&self) -> bool {

@@ -123,7 +123,7 @@ impl RecoveryCore {
 impl GroupRecoveryProgress {
     /// Whether the group is sealed: a write quorum has promised to reject older epochs, and a read quorum of undamaged,
     /// caught-up segments has stored the membership.
-    fn is_sealed(&self, bugs: BugInjection) -> bool {
+    pub(super) fn is_sealed(&self, bugs: BugInjection) -> bool {
         let GroupSealReports { membership, reports } = &self.reports;
         let is_sound = |segment| self.segments.iter().any(|c| c.segment == segment && c.is_undamaged);
         // A store that was rolled back may have published two memberships with the same epoch.
