@@ -31,6 +31,8 @@ const UPDATE_STRIDE: u64 = 1_000_003;
 const DIGEST_QUERY: &str = "SELECT count(*), sum(get_byte(v, 7)) FROM big";
 /// The test fails if neither a commit nor a repair makes progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);
+/// The longest time for which a limit on bandwidth stays unchanged. Each new limit lets a second's worth of bytes through.
+const LIMIT_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The writing client's counters.
 #[derive(Default)]
@@ -124,6 +126,7 @@ impl SlowCluster<'_> {
         let began = Instant::now();
         let first_bytes = self.load.written_bytes();
         let mut last_progress = (first_bytes, began);
+        let mut next_limit_at = began;
         loop {
             let status = cluster_status(&self.cluster.server.dir);
             if is_done(&status) {
@@ -132,6 +135,9 @@ impl SlowCluster<'_> {
             let written_bytes = self.load.written_bytes();
             if written_bytes > last_progress.0 {
                 last_progress = (written_bytes, Instant::now());
+            }
+            if written_bytes > first_bytes && Instant::now() >= next_limit_at {
+                next_limit_at = Instant::now() + began.elapsed().min(LIMIT_INTERVAL);
                 let rate = (written_bytes - first_bytes) * 1000 / began.elapsed().as_millis().max(1) as u64;
                 let limit = rate.max(SLICE_BYTES) * LOGS_PER_VOLUME / LOGS_PER_FAULT;
                 drop_between_peers(&self.node_ports, &format!("limit rate over {limit} bytes/second"));
@@ -228,7 +234,7 @@ impl SlowCluster<'_> {
         self.wait_for_repairs();
         let written_bytes = self.load.written_bytes() - first_bytes;
         eprintln!("the refill lasted for {:.1} logs", written_bytes as f64 / LOG_BYTES as f64);
-        assert!(2 * written_bytes >= self.fault_bytes, "the refill is too quick to test anything");
+        assert!(5 * written_bytes >= 4 * self.fault_bytes, "the refill is too quick to test anything");
         self.report("an emptied node", sent_by_killed + self.total_sent_pages() - before.iter().sum::<u64>());
     }
 
