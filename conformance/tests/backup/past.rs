@@ -1,6 +1,7 @@
 //! Tests `table FOR SYSTEM_TIME AS OF moment`.
 
 mod checksums;
+mod parameters;
 mod privacy;
 mod values;
 
@@ -45,16 +46,6 @@ impl Session {
     fn expect_error(&mut self, sql: &str, part: &str) {
         let result = self.try_run(sql);
         assert!(result.as_ref().is_err_and(|error| error.contains(part)), "{sql}\n{result:?}");
-    }
-
-    /// Runs a statement through the extended protocol, with one parameter whose type is inferred.
-    fn run_with_parameter(&mut self, sql: &str, value: &str) -> Result<String, String> {
-        let length = u32::try_from(value.len()).expect("short").to_be_bytes();
-        self.client.send(b'P', format!("\0{sql}\0\0\0").as_bytes());
-        self.client.send(b'B', &[b"\0\0\0\0\0\x01", &length[..], value.as_bytes(), b"\0\0"].concat());
-        self.client.send(b'E', &[0; 5]);
-        self.client.send(b'S', &[]);
-        outcome(&self.client.read_until_ready())
     }
 }
 
@@ -107,7 +98,8 @@ fn the_past_is_read_beside_the_present_in_every_kind_of_statement() {
     check_refusals(&mut db);
     let second = db.mark();
     db.run("UPDATE t SET v = 0");
-    check_parameters(&mut db, &first, &second);
+    parameters::check_parameters(&mut db, &first, &second);
+    parameters::check_descriptions(&mut db, &first, &second);
 }
 
 fn check_names_and_columns(db: &mut Session) {
@@ -125,6 +117,9 @@ fn check_names_and_columns(db: &mut Session) {
         "2|2|-2\n3|3|",
     );
     db.expect("SELECT id, (SELECT gone FROM t THEN_ o WHERE o.id = t.id) FROM t ORDER BY 1", "1|g1\n2|g2");
+    db.expect("SELECT (SELECT public.t.v FROM t THEN_ WHERE id = 7), public.t.v FROM t WHERE id = 1", "7|-1");
+    db.expect("SELECT s.dropped.* FROM s.dropped THEN_", "1");
+    db.expect_error("SELECT public.t.v FROM t THEN_ o", "42P01");
     db.expect("SELECT * FROM s.dropped THEN_, emptied THEN_ e, m THEN_", "1|2|2500");
     db.expect("SET search_path = s; SELECT a FROM dropped THEN_; RESET search_path", "1");
     db.expect("SELECT k FROM p THEN_ ORDER BY k; SELECT count(*) FROM ONLY p THEN_", "1\n2\n0");
@@ -140,6 +135,8 @@ fn check_names_and_columns(db: &mut Session) {
         db.run(&format!("CREATE FUNCTION old() RETURNS {result} STABLE LANGUAGE sql AS $${body}$$"));
         db.expect("SELECT old(); SELECT * FROM old(); DROP FUNCTION old", "1\n1");
     }
+    db.run("CREATE FUNCTION ancient() RETURNS int LANGUAGE sql AS $$SELECT 1 FROM t FOR SYSTEM_TIME AS OF '2001-01-01'$$");
+    db.expect("SELECT count(CASE WHEN id < 0 THEN ancient() END) FROM t", "0");
     db.expect_error("SELECT FROM young THEN_", "42P01 relation \"young\" did not exist at 2");
     db.expect_error("SELECT new FROM t THEN_", "42703");
 }
@@ -162,7 +159,13 @@ fn check_refusals(db: &mut Session) {
     {
         db.expect_error(&format!("SELECT FROM {table} THEN_"), &format!("not supported for {kind}"));
     }
-    db.expect_error("SELECT FROM mixed THEN_", "foreign table is restricted");
+    db.expect_error("SELECT FROM mixed THEN_", "0A000 FOR SYSTEM_TIME AS OF with a foreign partition");
+    db.expect_error("SELECT (SELECT xmin FROM emptied THEN_) FROM t", "0A000 system column \"xmin\"");
+    let tables = (0..5).map(|n| format!("t THEN_::timestamptz + '{n} us' t{n}"));
+    db.expect_error(
+        &format!("SELECT FROM {}", Vec::from_iter(tables).join(", ")),
+        "53400 a statement can read at most 4",
+    );
     db.expect_error("CREATE TEMP TABLE t (); SELECT FROM t THEN_", "temporary tables");
     db.expect_error("WITH t AS (SELECT) SELECT FROM t THEN_", "WITH queries");
     db.expect_error("SELECT FROM t THEN_ o FOR UPDATE OF o", "0A000");
@@ -197,53 +200,14 @@ fn check_refusals(db: &mut Session) {
     db.expect_error("SELECT FROM t FOR system_time", "42601 syntax error at or near \"system_time\"");
 }
 
-/// Each statement runs often enough to be cached, with the two moments in turn.
-fn check_parameters(db: &mut Session, first: &str, second: &str) {
-    let query = |moment: &str| format!("SELECT v FROM t FOR SYSTEM_TIME AS OF {moment} WHERE id = 1");
-    db.run(&format!(
-        "PREPARE by_parameter AS {}; CREATE FUNCTION in_sql(timestamptz) RETURNS SETOF int STABLE LANGUAGE sql AS $${}$$;
-         CREATE FUNCTION in_plpgsql(m timestamptz) RETURNS int[] LANGUAGE plpgsql AS $$
-         DECLARE a int; b int; c int; r record; cur CURSOR FOR {};
-         BEGIN SELECT m AS at INTO r; {} INTO a; EXECUTE '{}' INTO b USING m; OPEN cur; FETCH cur INTO c; CLOSE cur;
-         RETURN ARRAY[a, b, c, ({})]; END $$",
-        query("$1"), query("$1"), query("m"), query("r.at"), query("$1"), query("m"),
-    ));
-    let by_setting = query("current_setting('my.moment')::timestamptz");
-    db.run(&format!("SET my.moment = '{first}'; PREPARE by_setting AS {by_setting}"));
-    for (moment, v) in [(first, "1"), (second, "-1")].repeat(4) {
-        db.expect(&format!("EXECUTE by_parameter('{moment}')"), v);
-        db.expect(&format!("SET my.moment = '{moment}'; EXECUTE by_setting"), v);
-        db.expect(&by_setting, v);
-        db.expect(&format!("SELECT * FROM in_sql('{moment}')"), v);
-        db.expect(&format!("SELECT in_plpgsql('{moment}')"), &format!("{{{v},{v},{v},{v}}}"));
-        assert_eq!(db.run_with_parameter(&query("$1"), moment).as_deref(), Ok(v));
-    }
-    // Each statement of a transaction releases its moment, so a loop can read more of them than there may be clones.
-    db.expect(
-        "SELECT sum(v) FROM generate_series(1, 5) n, in_sql(clock_timestamp() - n * interval '1 us') v",
-        "0",
-    );
-    let copy = "CREATE TABLE copy AS SELECT v FROM t FOR SYSTEM_TIME AS OF $1";
-    assert_eq!(db.run_with_parameter(copy, first).as_deref(), Ok(""));
-    db.expect("SELECT count(*) FROM copy", "2500");
-    let error = db.run_with_parameter("SELECT * FROM t FOR SYSTEM_TIME AS OF $1", first);
-    assert_eq!(error, Err("0A000 cached plan must not change result type".into()));
-    db.expect(
-        &format!(
-            "SELECT a.v, b.v FROM ({}) a, ({}) b",
-            query(&format!("'{first}'")),
-            query(&format!("'{second}'"))
-        ),
-        "1|-1",
-    );
-}
-
 #[test]
 fn conditions_use_the_indexes_of_the_past() {
     let home = DataDir::new("past-indexes");
     let (server, mut db) = start_with_past(&home, &[]);
+    db.mark();
     db.run("CREATE DATABASE english TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en'");
     db.client = RawClient::open_session_in_database(server.port, "english");
+    db.expect_error("SELECT FROM pg_class THEN_", "3D000 database \"english\" did not exist at 2");
     db.run(
         "CREATE EXTENSION citext; CREATE TYPE state AS ENUM ('new', 'old'); CREATE DOMAIN code AS varchar(9)",
     );
@@ -297,6 +261,14 @@ fn conditions_use_the_indexes_of_the_past() {
         past.run("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'FOR SYSTEM_TIME AS OF'")
             == "0"
     });
+
+    // The end of the clone's session fails the statement, and only the statement.
+    db.run("BEGIN; DECLARE c CURSOR FOR SELECT id FROM t THEN_");
+    past.run(
+        "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'FOR SYSTEM_TIME AS OF'",
+    );
+    db.expect_error("FETCH c", "08000 the statement's connection to the past was lost");
+    db.expect(&format!("ROLLBACK; {}", queries[0]), "7");
 }
 
 #[test]

@@ -41,7 +41,10 @@ pub use expressions::expr_row::row_comparison_error;
 pub use expressions::params::Params;
 pub use names::scope::SYSTEM_COLUMNS;
 pub use references::{References, expr_references, policy_references, query_references};
-pub use relations::past::{is_moment_unknown_error, past_in_definition_error, past_of_wrong_kind_error};
+pub use relations::past::{
+    is_moment_unknown_error, parameter_types_up_to_unknown_moment, past_in_definition_error,
+    past_of_wrong_kind_error,
+};
 pub use relations::row_security::{RowSecurity, policies_apply_to, row_security_restricts};
 pub use relations::rule::{EMPTY_EV_QUAL, Rule};
 pub use relations::updatable_view::{not_updatable_reason, supported_dml_commands};
@@ -57,8 +60,8 @@ pub use routines::variables::{
 };
 pub use statements::statement::{
     AnalyzeContext, ResolvedFunction, analyze_copy_insert, analyze_refresh_insert, analyze_statement,
-    analyze_to_resolve_names, analyze_unexecuted_statement, resolve_collation, resolve_function,
-    resolve_operator, resolve_type_name,
+    analyze_to_resolve_names, analyze_unexecuted_statement, analyze_without_past, resolve_collation,
+    resolve_function, resolve_operator, resolve_type_name,
 };
 pub use truth_table::TruthTable;
 pub use types::coerce::{CoercionContext, is_polymorphic};

@@ -4,7 +4,7 @@ use crate::eviction::SyntaxTree;
 use crate::portal::{check_bind_counts, check_types_known, columns_have_formats, with_formats};
 use crate::portals::{Portal, PortalState};
 use crate::session::Session;
-use redoubt_analyze::Params;
+use redoubt_analyze::{Params, is_moment_unknown_error};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{Statement, StatementKind, TransactionStatement, UtilityStatement};
@@ -17,7 +17,7 @@ use redoubt_statement::running::changes_rows;
 use redoubt_statement::scope::StatementScope;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// A prepared statement.
 pub(crate) struct PreparedStatement {
@@ -38,6 +38,11 @@ pub(crate) struct PreparedStatement {
     /// The parameter types and result columns that Describe reports. They are fixed when the statement is prepared.
     pub(crate) param_types: Arc<[Oid]>,
     pub(crate) columns: Arc<[OutputColumn]>,
+    /// Whether the description is provisional, because a moment of the past is a parameter and the client has not asked
+    /// for it yet. See [`crate::moment_parameters`].
+    pub(crate) awaits_moment: AtomicBool,
+    /// Why a statement that awaits its moment cannot be described with today's tables.
+    pub(crate) describe_error: Option<PgError>,
     /// The result columns in the formats requested by the latest Bind.
     pub(crate) formatted_columns: parking_lot::Mutex<Option<Arc<[OutputColumn]>>>,
     /// When the statement was prepared, in microseconds since 2000-01-01 UTC.
@@ -74,6 +79,8 @@ impl PreparedStatement {
             has_evicted_plan: false.into(),
             param_types: Arc::from([]),
             columns: Arc::from([]),
+            awaits_moment: false.into(),
+            describe_error: None,
             formatted_columns: parking_lot::Mutex::default(),
             prepared_at_us: 0,
             analysis: (!name.is_empty()).then(CachedAnalysis::default),
@@ -155,7 +162,9 @@ impl Session {
         if name.is_empty() && !has_notices && !self.tx().uses_hint_table() {
             let prepared = self.find_prepared(name)?;
             // Without a plan, there is no way to detect that the parameter types are out of date.
-            if prepared.plannable_tree.is_some() || prepared.param_types.is_empty() {
+            if prepared.plannable_tree.is_some()
+                || prepared.param_types.is_empty() && prepared.describe_error.is_none()
+            {
                 self.unnamed_statement_cache.borrow_mut().insert(text.to_string(), prepared);
             }
         }
@@ -214,12 +223,23 @@ impl Session {
             is_from_sql_prepare: from_sql,
             ..PreparedStatement::new(name, text, statement, is_in_text)
         };
+        match self.describe_new_statement(&mut prepared) {
+            Err(error) if is_moment_unknown_error(&error) => self.describe_without_moment(&mut prepared)?,
+            described => described?,
+        }
+        check_types_known(&prepared.param_types)?;
+        self.prepared.borrow_mut().insert(name.to_string(), Arc::new(prepared));
+        Ok(())
+    }
+
+    /// Finds a statement's parameter types and result columns, and caches its plan if it can.
+    fn describe_new_statement(&self, prepared: &mut PreparedStatement) -> PgResult<()> {
         if prepared.plannable_tree.is_some() {
             self.transaction_block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let params = Params::with_inferred_types(prepared.declared_types.clone());
             (prepared.param_types, prepared.columns) =
-                match self.tx().plan_for_cache(|| self.plan_prepared(&prepared, &params, &[])) {
+                match self.tx().plan_for_cache(|| self.plan_prepared(prepared, &params, &[])) {
                     Ok((planned, cached)) => {
                         prepared.cached_plan = parking_lot::Mutex::new(cached.map(Box::new));
                         (planned.param_types, planned.columns)
@@ -234,20 +254,19 @@ impl Session {
                             code::NUMERIC_VALUE_OUT_OF_RANGE,
                             code::READ_ONLY_SQL_TRANSACTION,
                         ]
-                        .contains(&error.code())
-                            || redoubt_analyze::is_moment_unknown_error(&error) =>
+                        .contains(&error.code()) =>
                     {
                         self.describe_unplanned(prepared.syntax_tree()?, params.for_describe_only())?
                     }
                     Err(error) => return Err(error),
                 };
         } else if let Some(statement) = &prepared.utility
-            && (from_sql || !types.is_empty() || text.contains('$'))
+            && (prepared.is_from_sql_prepare
+                || !prepared.declared_types.is_empty()
+                || prepared.text.contains('$'))
         {
-            prepared.param_types = self.parameters_of_utility(&statement.kind, types)?;
+            prepared.param_types = self.parameters_of_utility(&statement.kind, &prepared.declared_types)?;
         }
-        check_types_known(&prepared.param_types)?;
-        self.prepared.borrow_mut().insert(name.to_string(), Arc::new(prepared));
         Ok(())
     }
 
@@ -336,6 +355,12 @@ impl Session {
             return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{portal}\" already exists")));
         }
         self.save_portals_before_statement()?;
+        if prepared.awaits_moment.load(Ordering::Relaxed) {
+            let values = Vec::from_iter(values);
+            let described = self.describe_as_of_moment(prepared, statement, formats, &values)?;
+            let values = &mut values.into_iter();
+            return self.make_portal(&described, portal, statement, formats, values, result_formats);
+        }
         // A statement that was just parsed keeps the columns that it was parsed with.
         if !std::mem::take(&mut self.has_unbound_parse) {
             self.move_past_online_rewrites();
@@ -396,6 +421,7 @@ impl Session {
     /// Same as [`Session::parse`].
     pub fn describe_statement(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
         let described = self.find_prepared(name).and_then(|prepared| {
+            prepared.fix_description()?;
             let columns = self.result_columns(&prepared)?;
             if u16::try_from(prepared.param_types.len()).is_err() {
                 let message = "a statement with more than 65535 parameters cannot be described";

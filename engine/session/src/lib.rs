@@ -35,6 +35,7 @@ mod instance;
 mod log;
 mod login;
 mod login_settings;
+mod moment_parameters;
 mod notices;
 mod notify;
 mod portal;

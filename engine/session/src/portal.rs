@@ -3,7 +3,7 @@
 use crate::cursor::Cursor;
 use crate::extended::{BindValues, PreparedStatement};
 use crate::session::Session;
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, is_moment_unknown_error};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_routines::routine::{self, output_columns};
@@ -17,7 +17,7 @@ use redoubt_statement::settings::Parameter;
 use std::sync::Arc;
 
 /// Returns the plannable statement that `statement` is or contains.
-fn plannable_statement(statement: &StatementKind) -> Option<DmlStatement> {
+pub(crate) fn plannable_statement(statement: &StatementKind) -> Option<DmlStatement> {
     let StatementKind::Utility(utility) = statement else { return statement.as_dml() };
     match &**utility {
         UtilityStatement::Explain(explain) if !crate::explain::is_generic_plan(explain) => {
@@ -75,15 +75,9 @@ impl Session {
             begin()?;
             let scope = StatementScope::current(self.tx())?;
             let env = scope.env();
-            let analyze = |params| {
-                let context = redoubt_statement::scope::analyze_context(&scope, &env);
-                analyze_statement(&dml, AnalyzeContext { params, ..context })
-            };
-            let (_, params) = match analyze(params.clone()) {
-                Err(error) if is_moment_unknown_error(&error) => analyze(params.for_describe_only())?,
-                analyzed => analyzed?,
-            };
-            return Ok(params.types().into());
+            let context =
+                AnalyzeContext { params, ..redoubt_statement::scope::analyze_context(&scope, &env) };
+            return Ok(analyze_statement(&dml, context)?.1.types().into());
         }
         Ok(declared.into())
     }

@@ -10,7 +10,8 @@ use redoubt_catalog::{READ_PAST_ROLE, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
 use redoubt_functions::{Attribute, Datum, TupleDesc};
-use redoubt_plan::node::RequiredPrivileges;
+use redoubt_plan::node::{Plan, RequiredPrivileges};
+use redoubt_plan::range::RangeKind;
 use redoubt_version::is_built_in;
 
 impl StatementEnv<'_> {
@@ -111,6 +112,15 @@ impl StatementScope<'_> {
             Datum::TimestampTz(moment_us) => Ok(moment_us),
             _ => Err(invalid(code::NULL_VALUE_NOT_ALLOWED, "null")),
         }
+    }
+}
+
+/// Returns the past table on which a plan needs these privileges, if it is one. Its columns are then numbered by their
+/// positions, without the dropped ones.
+pub(crate) fn past_table_of<'a>(plan: &'a Plan, privileges: &RequiredPrivileges) -> Option<&'a PastTable> {
+    match &plan.ranges.get(privileges.rt_index)?.kind {
+        RangeKind::Past(table) => Some(table),
+        _ => None,
     }
 }
 

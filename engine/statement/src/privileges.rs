@@ -20,7 +20,6 @@ use redoubt_functions::Oid;
 use redoubt_plan::metadata::IndexInfo;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::node::{NodeKind, Plan, RequiredPrivileges};
-use redoubt_plan::range::RangeKind;
 use redoubt_version::{Behavior, is_built_in};
 
 /// The privileges that may also be granted on individual columns.
@@ -44,9 +43,7 @@ impl Transaction<'_> {
     pub fn check_relation_privileges(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
         let catalog = scope.catalog();
         for permission in &plan.permissions {
-            if let Some(RangeKind::Past(table)) =
-                plan.ranges.get(permission.rt_index).map(|range| &range.kind)
-            {
+            if let Some(table) = crate::past::past_table_of(plan, permission) {
                 scope.check_past_privileges(table, &permission.selected_columns)?;
                 continue;
             }

@@ -10,7 +10,7 @@ const RESTRICTED: &str = "42501 query would be affected by row-level security";
 #[test]
 fn the_past_needs_its_role_and_todays_privileges() {
     let home = DataDir::new("past-privacy");
-    let (server, mut db) = start_with_past(&home, &[]);
+    let (server, mut db) = start_with_past(&home, &["shared_preload_libraries=pgaudit"]);
     db.run(
         "CREATE ROLE owner; CREATE ROLE reader; CREATE ROLE outsider; GRANT pg_read_past TO owner, reader;
          GRANT CREATE ON SCHEMA public TO PUBLIC; CREATE SCHEMA closed AUTHORIZATION owner; SET ROLE owner",
@@ -59,6 +59,7 @@ fn the_past_needs_its_role_and_todays_privileges() {
     db.expect("RESET ROLE; SELECT * FROM forced THEN_, salaries THEN_ s", "1|2|3|1|2|3");
 
     check_cached_statements(&mut db);
+    check_audit(&mut db);
     db.run("SELECT redoubt_create_branch('copy')");
     db.client = RawClient::open_session_in_database(server.port, "postgres@copy");
     db.expect_error("SELECT FROM open THEN_", "0A000 FOR SYSTEM_TIME AS OF on a branch");
@@ -110,4 +111,23 @@ fn check_cached_statements(db: &mut Session) {
         statements.into_iter().for_each(|statement| db.expect_error(statement, error));
         db.run(&format!("RESET ROLE; GRANT {right} TO reader"));
     }
+}
+
+/// pgaudit names a dropped table, and watches a column whose position is not its attribute number.
+fn check_audit(db: &mut Session) {
+    db.run(
+        "CREATE TABLE watched (a int, b int, c int); ALTER TABLE watched DROP a; CREATE TABLE brief ();
+         CREATE ROLE auditor; GRANT SELECT (c) ON watched TO auditor",
+    );
+    let moment = db.mark();
+    db.run("DROP TABLE brief; SET pgaudit.log_client = on; SET pgaudit.log_level = notice; SET pgaudit.role = auditor");
+    let mut audit = |sql: &str| {
+        let messages = db.client.query(&format!("{sql} FOR SYSTEM_TIME AS OF '{moment}'"));
+        let notices = messages.iter().filter(|message| message.kind == b'N');
+        String::from_iter(notices.filter_map(|notice| notice.error_field(b'M')))
+    };
+    assert!(audit("SELECT c FROM watched").contains("TABLE,public.watched"));
+    assert_eq!(audit("SELECT b FROM watched"), "");
+    let dropped = audit("SET pgaudit.log = read; SET pgaudit.log_relation = on; SELECT FROM brief");
+    assert!(dropped.contains("TABLE,public.brief"), "{dropped}");
 }

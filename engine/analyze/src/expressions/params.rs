@@ -15,7 +15,7 @@ pub struct Params {
     pub(crate) names: Option<Arc<VariableNames>>,
     pub(crate) values: ParamValues,
     /// The values of the current run. Only the moment of FOR SYSTEM_TIME AS OF reads them.
-    bound_values: Option<Arc<[Datum]>>,
+    bound_values: Option<Arc<[Option<Datum>]>>,
 }
 
 /// The parameter values available during analysis. They are used only to match the WHERE clause of an ON CONFLICT
@@ -52,14 +52,16 @@ impl Params {
     }
 
     /// Supplies the values of the current run, for the moment of FOR SYSTEM_TIME AS OF. A query without that clause
-    /// stays valid for other values.
+    /// stays valid for other values. A parameter whose type is still to be inferred gets no value.
     pub fn with_bound_values(self, values: &[Datum]) -> Params {
-        Params { bound_values: (!values.is_empty()).then(|| values.into()), ..self }
+        let typed = (values.iter().zip(&self.types))
+            .map(|(value, oid)| (!matches!(*oid, 0 | types::UNKNOWN)).then(|| value.clone()));
+        Params { bound_values: (!values.is_empty()).then(|| typed.collect()), ..self }
     }
 
     /// The value of `$number` in the current run, if it has been supplied.
     pub(crate) fn bound_value(&self, number: usize) -> Option<&Datum> {
-        self.bound_values.as_ref()?.get(number - 1)
+        self.bound_values.as_ref()?.get(number - 1)?.as_ref()
     }
 
     pub(crate) fn is_for_describe_only(&self) -> bool {

@@ -294,7 +294,15 @@ impl Analyzer<'_> {
         let table =
             level.scope.target_rt.filter(|_| entry.is_old_or_new()).map_or(entry, |rt| &level.rtable[rt]);
         let has_system_columns = matches!(table.kind, RteKind::Relation { relkind, .. } if !matches!(relkind, RelKind::CompositeType | RelKind::View));
-        let Some(attno) = system_attno(name).filter(|_| has_system_columns) else { return Ok(None) };
+        let Some(attno) = system_attno(name) else { return Ok(None) };
+        if let RteKind::Past(_) = table.kind {
+            // The name must not go on to mean the column of a present table.
+            let feature = format!("system column \"{name}\" with FOR SYSTEM_TIME AS OF");
+            return Err(PgError::unsupported(feature).at(Some(position)));
+        }
+        if !has_system_columns {
+            return Ok(None);
+        }
         if attno != TABLEOID_ATTNO {
             let refuse = |message: String| {
                 Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position)))
@@ -374,26 +382,27 @@ impl Analyzer<'_> {
         name: &str,
         position: usize,
     ) -> PgResult<Option<(usize, usize)>> {
-        let relid = match schema {
-            None => 0,
-            Some(schema) => {
-                let Some(namespace) = self.lookup_namespace(schema)? else { return Ok(None) };
-                let Some(relid) = self.catalog.relation_oid(namespace, name)? else { return Ok(None) };
-                relid
-            }
-        };
+        let namespace = schema.map(|schema| self.lookup_namespace(schema)).transpose()?.flatten();
+        let relid = namespace.map(|oid| self.catalog.relation_oid(oid, name)).transpose()?.flatten();
         for up in 0..self.levels.len() {
-            let scope = &self.enclosing_level(up).scope;
+            let QueryLevel { scope, rtable, .. } = self.enclosing_level(up);
             let mut result = None;
             for (index, item) in scope.items.iter().enumerate() {
                 if !item.rel_visible || (item.lateral_only && !scope.lateral_active) {
                     continue;
                 }
-                if if relid == 0 { &*item.name != name } else { item.relid != relid } {
+                let is_named = match (schema, rtable.get(item.rt_index).map(|entry| &entry.kind)) {
+                    (None, _) => &*item.name == name,
+                    (Some(schema), Some(RteKind::Past(table))) => {
+                        item.relid != 0 && (&*table.schema, &*table.name) == (schema, name)
+                    }
+                    (Some(_), _) => Some(item.relid) == relid,
+                };
+                if !is_named {
                     continue;
                 }
                 if result.is_some() {
-                    let named = if relid == 0 { format!("\"{name}\"") } else { relid.to_string() };
+                    let named = relid.map_or_else(|| format!("\"{name}\""), |relid| relid.to_string());
                     let message = format!("table reference {named} is ambiguous");
                     return Err(PgError::new(code::AMBIGUOUS_ALIAS, message).at(Some(position)));
                 }

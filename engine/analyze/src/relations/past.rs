@@ -6,7 +6,7 @@
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::names::scope::NamespaceItem;
 use crate::query::{ColumnType, Expr, Perms, RteKind};
-use crate::visit;
+use crate::{AnalyzeContext, visit};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, TupleDesc, types};
 use redoubt_sql::tree as ast;
@@ -119,6 +119,18 @@ pub fn is_moment_unknown_error(error: &PgError) -> bool {
     error.code() == code::FEATURE_NOT_SUPPORTED && error.message() == MOMENT_IS_UNKNOWN
 }
 
+/// If a statement's analysis stops at a moment whose parameters have no values, returns the parameter types that it has
+/// inferred by then. They include those of that moment.
+pub fn parameter_types_up_to_unknown_moment(
+    statement: &ast::DmlStatement,
+    context: AnalyzeContext<'_>,
+) -> Option<Vec<Oid>> {
+    let mut analyzer = context.into_analyzer();
+    analyzer.past.access = PastAccess::Allowed;
+    let error = analyzer.analyze_and_rewrite(statement).err()?;
+    is_moment_unknown_error(&error).then(|| analyzer.params.types().to_vec())
+}
+
 /// Returns the error for the clause in a view, a policy or another stored definition.
 pub fn past_in_definition_error() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "FOR SYSTEM_TIME AS OF is not allowed in a stored definition")
@@ -151,7 +163,7 @@ impl Analyzer<'_> {
             }
             return self.transform_range_relation(&raw.relation).map_err(|error| {
                 error.hint(
-                    "A statement whose moment is a parameter is described with today's tables. \
+                    "Until its moment has a value, a statement is described with today's tables. \
                      Write the moment in the statement's text.",
                 )
             });
@@ -172,8 +184,9 @@ impl Analyzer<'_> {
                 (column.name.clone(), ColumnType { type_oid, typmod, collation })
             })
             .unzip();
-        let item =
+        let mut item =
             self.add_range_table_entry(RteKind::Past(table.clone()), &table.name, names, columns, alias)?;
+        item.relid = if alias.is_none() { table.relid } else { 0 };
         let entry = &mut self.current_level().rtable[item.rt_index];
         (entry.required_perms, entry.perms_relid) = (Perms::SELECT, table.relid);
         Ok(item)

@@ -48,8 +48,24 @@ impl<'a> AnalyzeContext<'a> {
 /// # Errors
 /// Returns PostgreSQL's errors, with positions in the statement's text, or `0A000` for an unimplemented feature.
 pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
+    analyze_with_past_access(stmt, context, PastAccess::Allowed)
+}
+
+/// Like [`analyze_statement`], but computes no moment of the past.
+///
+/// # Errors
+/// As for [`analyze_statement`]. FOR SYSTEM_TIME AS OF gives the error that [`crate::is_moment_unknown_error`] recognizes.
+pub fn analyze_without_past(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
+    analyze_with_past_access(stmt, context, PastAccess::Deferred)
+}
+
+fn analyze_with_past_access(
+    stmt: &DmlStatement,
+    context: AnalyzeContext<'_>,
+    access: PastAccess,
+) -> PgResult<(Query, Params)> {
     let mut analyzer = context.into_analyzer();
-    analyzer.past.access = PastAccess::Allowed;
+    analyzer.past.access = access;
     let query = analyzer.analyze_and_rewrite(stmt);
     let query = analyzer.past.read_error.map_or(query, Err)?;
     analyzer.execution_error.map_or(Ok((query, analyzer.params)), Err)
@@ -93,7 +109,7 @@ pub fn analyze_refresh_insert(view: &Relation, context: AnalyzeContext<'_>) -> P
 }
 
 impl Analyzer<'_> {
-    fn analyze_and_rewrite(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
+    pub(crate) fn analyze_and_rewrite(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
         let written = self.analyze_without_rewrite(stmt)?;
         let mut query = self.rewrite(written)?;
         query.hints = stmt.hints().cloned();

@@ -56,8 +56,12 @@ impl PastConnections {
 }
 
 impl PastConnection {
-    /// Connects to the session's database as of a moment.
-    pub(super) fn open(scope: &StatementScope<'_>, moment_us: i64) -> PgResult<Arc<PastConnection>> {
+    /// Connects to the session's database as of a moment. `moment` is for messages.
+    pub(super) fn open(
+        scope: &StatementScope<'_>,
+        moment_us: i64,
+        moment: &str,
+    ) -> PgResult<Arc<PastConnection>> {
         let Some(manager) = scope.session_info().shared.branch_manager.get() else {
             return Err(PgError::unsupported("FOR SYSTEM_TIME AS OF on a branch or on a moment of the past")
                 .hint("Run the statement on the parent cluster."));
@@ -72,14 +76,15 @@ impl PastConnection {
         info.set("dbname", scope.database_name());
         let database = scope.session_info().database.to_string();
         let login = [INTERNAL_LOGIN_PARAMETER, (DATABASE_OID_PARAMETER, database.as_str())];
-        let mut remote = RemoteConnection::open(&info, &[&login[..], &SETTINGS[..]].concat()).map_err(
-            |error| match error.code() {
-                code::CONNECTION_FAILURE => {
-                    PgError::new(error.code(), "could not connect to the past").detail(error.message())
+        let mut remote =
+            RemoteConnection::open(&info, &[&login[..], &SETTINGS[..]].concat()).map_err(|error| {
+                // A failed login has lost its SQLSTATE by now.
+                if !error.message().ends_with("did not exist at that moment") {
+                    return explain_error(error);
                 }
-                _ => error,
-            },
-        )?;
+                let message = format!("database \"{}\" did not exist at {moment}", scope.database_name());
+                PgError::new(code::UNDEFINED_DATABASE, message)
+            })?;
         remote.query("START TRANSACTION READ ONLY")?;
         let open = OpenConnection { remote, cursors: Vec::new(), cursor_count: 0, _endpoint: endpoint };
         let connection = Arc::new(PastConnection(Mutex::new(Some(open))));
@@ -106,7 +111,7 @@ impl PastConnection {
         if let Some(mut failed) = open.take_if(|_| result.is_err()) {
             let _closing_ends_the_session = failed.remote.cancel_query_and_run_cleanup("");
         }
-        result.map_err(|error| error.context("reading the past"))
+        result.map_err(|error| explain_error(error).context("reading the past"))
     }
 
     /// Runs a query of the clone's catalogs. NULL becomes the empty string.
@@ -126,6 +131,19 @@ impl PastConnection {
         open.cursors.push((number, Arc::downgrade(cursor.insert(Arc::new(number)))));
         Ok(format!("{closing}DECLARE c{number} NO SCROLL CURSOR FOR {query}; "))
     }
+}
+
+/// Makes an error about the clone's session say so, lest it be taken for one about the client's own.
+fn explain_error(error: PgError) -> PgError {
+    let is_lost = [code::CONNECTION_FAILURE, code::ADMIN_SHUTDOWN].contains(&error.code());
+    if !is_lost {
+        return error;
+    }
+    interrupts::check().err().unwrap_or_else(|| {
+        closed_error()
+            .detail(error.message())
+            .hint("Run the statement again. The server's log says why the clone ended.")
+    })
 }
 
 fn closed_error() -> PgError {

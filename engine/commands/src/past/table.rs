@@ -8,7 +8,9 @@ use redoubt_catalog::acl::Privileges;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, io, quote_literal, types};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_version::PostgresVersion;
+use std::collections::HashSet;
 
 /// Describes the table that had a name at a moment. It checks no privileges on the table.
 pub fn describe_table(
@@ -16,11 +18,14 @@ pub fn describe_table(
     moment_us: i64,
     request: &PastTableRequest,
 ) -> PgResult<PastTable> {
+    let moment = io::output_string(&Datum::TimestampTz(moment_us), types::TIMESTAMPTZ, &scope.env())?;
     let connection = match request.earlier.iter().find(|table| table.moment_us == moment_us) {
         Some(table) => PastConnection::of_table(table)?,
-        None => PastConnection::open(scope, moment_us)?,
+        None => {
+            check_room_for_moment(scope, request)?;
+            PastConnection::open(scope, moment_us, &moment)?
+        }
     };
-    let moment = io::output_string(&Datum::TimestampTz(moment_us), types::TIMESTAMPTZ, &scope.env())?;
     let Some([schema, _, relid, kind, owner, has_row_security, forces_row_security, rows]) =
         find_relation(scope, &connection, request)?
     else {
@@ -57,6 +62,17 @@ pub fn describe_table(
         desc,
         columns,
     })
+}
+
+/// Fails at once if the statement itself uses all the moments that may be open. It would wait for one in vain.
+fn check_room_for_moment(scope: &StatementScope<'_>, request: &PastTableRequest) -> PgResult<()> {
+    let open: HashSet<_> = request.earlier.iter().map(|table| table.moment_us).collect();
+    let limit = scope.tx.settings.int(Parameter::MaxMoments);
+    if open.is_empty() || (open.len() as i64) < limit {
+        return Ok(());
+    }
+    let message = format!("a statement can read at most {limit} moments of the past");
+    Err(PgError::new(code::CONFIGURATION_LIMIT_EXCEEDED, message).hint("Raise redoubt.max_moments."))
 }
 
 fn older_functions(connection: &PastConnection) -> PgResult<Option<Vec<Oid>>> {

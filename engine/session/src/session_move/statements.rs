@@ -51,6 +51,9 @@ impl MovedStatement {
             plannable_tree: _,
             // Parse has resolved these into `param_types`.
             declared_types: _,
+            // A provisional description becomes final. Bind checks it against the plan, as for any statement.
+            awaits_moment: _,
+            describe_error: _,
             // Caches.
             cached_plan: _,
             evicted_plan: _,

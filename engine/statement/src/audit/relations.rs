@@ -1,10 +1,12 @@
 //! Derives a plan's audit entries from the relation privileges that it requires.
 
 use super::{AuditClass, AuditEntry};
+use crate::past::past_table_of;
 use crate::scope::{PG_CATALOG, StatementScope};
 use crate::settings::Parameter;
-use redoubt_analyze::query::CommandType;
+use redoubt_analyze::query::{CommandType, PastTable};
 use redoubt_catalog::acl::{Acl, Privileges};
+use redoubt_catalog::names::quote_qualified;
 use redoubt_catalog::{RelKind, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
@@ -16,22 +18,30 @@ pub(super) fn plan_audit_entries(scope: &StatementScope<'_>, plan: &Plan) -> PgR
     let auditors = auditor.map(|role| catalog.role_and_memberships(role.oid, true)).transpose()?;
     let is_auditor = |role| auditors.as_ref().is_some_and(|roles| roles.contains(&role));
     let by_relation = settings.bool(Parameter::PgauditLogRelation);
+    let logs_catalogs = settings.bool(Parameter::PgauditLogCatalog);
     let (mut entries, mut has_relation) = (Vec::new(), false);
     for used in plan.permissions.iter().filter(|used| used.perms.0 != 0) {
-        // A table of the past may have been dropped.
-        let Some(relation) = catalog.relation_by_oid(used.relid)? else { continue };
         has_relation = true;
-        if relation.namespace == PG_CATALOG && !settings.bool(Parameter::PgauditLogCatalog) {
-            continue;
-        }
+        let (past, relation) = (past_table_of(plan, used), catalog.relation_by_oid(used.relid)?);
+        let (kind, object_name) = match (&relation, past) {
+            (Some(table), _) if table.namespace == PG_CATALOG && !logs_catalogs => continue,
+            (Some(table), _) => (table.kind, catalog.quote_in_schema(Some(table.namespace), &table.name)?),
+            (None, Some(dropped)) => (RelKind::Table, quote_qualified(Some(&dropped.schema), &dropped.name)),
+            (None, None) => continue,
+        };
         if entries.is_empty() && !by_relation {
             entries.push(entry_for_command(plan.command));
         }
-        let is_watched = is_granted_to_audit_role(&relation, used, &is_auditor);
+        let is_watched = relation.is_some_and(|relation| match past {
+            None => is_granted_to_audit_role(&relation, used, &is_auditor),
+            Some(past) => {
+                is_granted_to_audit_role(&relation, &with_attribute_numbers(used, past), &is_auditor)
+            }
+        });
         if is_watched || by_relation {
             let entry = AuditEntry {
-                object_type: object_type(relation.kind).into(),
-                object_name: catalog.quote_in_schema(Some(relation.namespace), &relation.name)?,
+                object_type: object_type(kind).into(),
+                object_name,
                 ..entry_for_command(command_for_permission(used))
             };
             entries.extend(is_watched.then(|| AuditEntry { is_object_audit: true, ..entry.clone() }));
@@ -43,6 +53,12 @@ pub(super) fn plan_audit_entries(scope: &StatementScope<'_>, plan: &Plan) -> PgR
         entries.extend(self::plan_audit_entries(scope, action)?);
     }
     Ok(entries)
+}
+
+/// Replaces the positions of a past table's columns with their attribute numbers.
+fn with_attribute_numbers(used: &RequiredPrivileges, past: &PastTable) -> RequiredPrivileges {
+    let read = used.selected_columns.iter().flat_map(|position| past.columns_read_by(*position));
+    RequiredPrivileges { selected_columns: read.map(|column| column.attnum).collect(), ..used.clone() }
 }
 
 fn entry_for_command(command: CommandType) -> AuditEntry {

@@ -116,6 +116,11 @@ impl SessionInterface for StatementScope<'_> {
         cursor: &mut Option<redoubt_exec::RemoteCursor>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress> {
+        if self.tx.is_internal_login() {
+            return Err(PgError::unsupported(
+                "FOR SYSTEM_TIME AS OF with a foreign partition or child table",
+            ));
+        }
         if read.past.is_none()
             && self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table")
         {

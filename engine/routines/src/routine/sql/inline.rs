@@ -8,7 +8,7 @@ use crate::routine::cache::CallSignature;
 use crate::routine::result::ResultShape;
 use crate::routine::search_path::fixed_search_path;
 use redoubt_analyze::query::{Call, ColumnType, CommandType, Query};
-use redoubt_analyze::{AnalyzeContext, analyze_statement, is_moment_unknown_error};
+use redoubt_analyze::{AnalyzeContext, analyze_statement, analyze_without_past, is_moment_unknown_error};
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{Attribute, TupleDesc};
 use redoubt_sql::tree::DmlStatement;
@@ -54,7 +54,9 @@ pub fn body_to_inline(
             search_path: path.as_deref().unwrap_or(env.search_path),
             params: function.params.clone(),
         };
-        let (mut query, _) = match analyze_statement(dml, context()) {
+        // A scalar function may never be called, so its moment must not be opened yet.
+        let analyze = if call.returns_set { analyze_statement } else { analyze_without_past };
+        let (mut query, _) = match analyze(dml, context()) {
             Err(error) if is_moment_unknown_error(&error) => return Ok(None),
             analyzed => analyzed?,
         };
