@@ -19,4 +19,4 @@ pub(crate) use destination::{add_interval, is_destination_option};
 pub use forwarding::ForwardedSession;
 pub(crate) use forwarding::{branch_manager, may_connect};
 pub use redoubt_statement::branch_mode::{BranchMode, INTERNAL_LOGIN_PARAMETER};
-pub(crate) use roles::role_change_notice;
+pub(crate) use roles::RolesBeforeStatement;

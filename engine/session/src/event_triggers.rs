@@ -1,5 +1,6 @@
 //! Runs utility statements, firing event triggers before and after them.
 
+use crate::branch_access::RolesBeforeStatement;
 use crate::session::Session;
 use crate::utility::is_non_ddl;
 use redoubt_commands::ddl::event_trigger::{EventTriggerScope, fire_login_triggers};
@@ -46,14 +47,15 @@ impl Session {
                 utility.command_tag()
             )));
         }
-        if let Some(notice) = crate::branch_access::role_change_notice(utility) {
-            self.emit_notice(notice);
-        }
+        let roles = RolesBeforeStatement::read(self.tx(), utility)?;
         redoubt_commands::ddl::create_missing_rds_roles(self.tx(), utility)?;
         let freeing = frees_space(utility).then(redoubt_buffer::SpaceReclaimGuard::begin);
         let is_watched = !is_non_ddl(utility) || matches!(utility, UtilityStatement::Reindex { .. });
         let watch = if is_watched { EventTriggerScope::begin(self.tx(), utility)? } else { None };
-        let result = self.dispatch_utility(utility, text, bound, client);
+        let mut result = self.dispatch_utility(utility, text, bound, client);
+        if let Some(roles) = roles {
+            result = result.and_then(|tag| roles.check_changes_last(self.tx()).map(|()| tag));
+        }
         if freeing.is_some() && result.is_ok() {
             self.space_freeing_xid.set(self.info.backend.top_xid());
         }

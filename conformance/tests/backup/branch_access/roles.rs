@@ -94,16 +94,19 @@ fn a_branch_of_postgres_18_takes_the_current_roles_of_its_parent() {
 #[test]
 fn roles_of_the_branch_give_nobody_what_the_parent_has_taken() {
     let parent = Parent::start(&[]);
-    parent.run("CREATE USER app; CREATE ROLE payroll; CREATE TABLE t AS SELECT 1 AS v");
+    parent.run(
+        "CREATE ROLE payroll; CREATE USER app CREATEDB IN ROLE payroll; CREATE TABLE t AS SELECT 1 AS v",
+    );
     parent.create_open_branch("b");
     parent.run_as(
         "postgres@b",
         "CREATE ROLE reader ROLE app; GRANT SELECT ON t TO reader; CREATE USER local;
-         CREATE ROLE boss SUPERUSER ROLE app; CREATE ROLE bridge IN ROLE payroll ROLE app;
-         GRANT payroll TO app; ALTER ROLE app CREATEDB",
+         CREATE ROLE boss CREATEDB ROLE app; CREATE ROLE bridge IN ROLE payroll ROLE app",
     );
     let roles = "SELECT string_agg(rolname, ' ' ORDER BY rolname), bool_or(rolcreatedb)
-        FROM pg_roles WHERE pg_has_role(oid, 'MEMBER')";
+        FROM pg_roles WHERE pg_has_role(oid, 'USAGE')";
+    parent.expect("app@b", roles, "app boss bridge payroll reader|t");
+    parent.run("ALTER ROLE app NOCREATEDB; GRANT payroll TO app WITH INHERIT FALSE, SET FALSE");
     parent.expect("app@b", roles, "app reader|f");
     parent.expect("app@b", "TABLE t", "1");
     parent.expect_refusal("local@b", "role \"local\" does not exist");
@@ -113,6 +116,50 @@ fn roles_of_the_branch_give_nobody_what_the_parent_has_taken() {
     let readers = "SELECT string_agg(rolname, ' ' ORDER BY rolname) FROM pg_roles
         WHERE rolname ~ '^r' AND has_table_privilege(oid, 't', 'SELECT')";
     parent.expect("postgres@b", readers, "reader");
+}
+
+fn check_changes_last_or_fail(parent: &Parent) {
+    parent.run("CREATE ROLE payroll; CREATE ROLE team; CREATE USER app IN ROLE team; CREATE ROLE gone");
+    parent.create_open_branch("b");
+    parent.run("DROP ROLE gone");
+    let lasting = "CREATE ROLE reader ROLE app; ALTER ROLE reader RENAME TO viewer; GRANT team TO viewer;
+        GRANT team TO app; ALTER ROLE app LOGIN; ALTER ROLE app SET work_mem = '7MB'; DROP ROLE gone";
+    parent.run_as("postgres@b", lasting);
+    parent.expect("app@b", "SELECT pg_has_role('viewer', 'USAGE'), current_setting('work_mem')", "t|7MB");
+    let refusal = "0A000: cannot change role \"app\" on a branch";
+    for undone in [
+        "ALTER ROLE app CREATEDB",
+        "ALTER ROLE app PASSWORD 'other'",
+        "ALTER ROLE app RENAME TO other",
+        "DROP ROLE app",
+        "GRANT payroll TO app",
+        "REVOKE team FROM app",
+        "ALTER GROUP payroll ADD USER app",
+        "CREATE ROLE boss SUPERUSER ROLE app",
+        "ALTER ROLE viewer SUPERUSER",
+        "GRANT payroll TO viewer",
+        "DO $$ BEGIN GRANT payroll TO app; END $$",
+    ] {
+        parent.expect_error("postgres@b", undone, refusal);
+    }
+    parent.expect_error(
+        "postgres",
+        "SELECT redoubt_create_branch('c', init => 'REVOKE team FROM app')",
+        refusal,
+    );
+}
+
+#[test]
+fn a_branch_refuses_changes_to_roles_that_a_login_would_undo() {
+    check_changes_last_or_fail(&Parent::start(&[]));
+}
+
+#[test]
+fn a_branch_of_postgres_18_refuses_changes_to_roles_that_a_login_would_undo() {
+    let parent = Parent::start(&["--postgres-version=18"]);
+    check_changes_last_or_fail(&parent);
+    parent.run("CREATE USER ci CREATEROLE IN ROLE pg_manage_branches, pg_read_past");
+    parent.run_as("ci@b", "CREATE ROLE own; GRANT own TO app, ci");
 }
 
 #[test]

@@ -4,18 +4,19 @@
 //! gives to a role, so the two cannot be confused. All roles are copied, and not only the client's, because views and
 //! SECURITY DEFINER functions run with the rights of their owners.
 
+mod changes;
+
 use super::private_login::maintenance_session;
 use crate::instance::Instance;
 use crate::login::{BOOTSTRAP_SUPERUSER, read_shared_catalogs};
 use crate::session::Session;
+pub(crate) use changes::RolesBeforeStatement;
 use parking_lot::Mutex;
 use redoubt_catalog::ddl::{BRANCH_ROLE_OIDS, Ddl, MembershipOption, NewRole, truncate_name};
 use redoubt_catalog::rows::{PgAuthMembers, PgAuthid, PgDbRoleSetting};
 use redoubt_catalog::{CatalogView, RdsRole, index_oids as index};
-use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
-use redoubt_sql::tree::UtilityStatement;
-use redoubt_statement::branch_mode::BranchMode;
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::{Behavior, is_built_in};
 use serde::{Deserialize, Serialize};
@@ -23,8 +24,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The newest roles that this branch has received. Logins can overtake each other, and can come through a reader that
-/// lags. The lock also makes them change the catalogs one at a time.
-static NEWEST_ROLES: Mutex<Option<ParentRoles>> = Mutex::new(None);
+/// lags.
+static NEWEST_ROLES: Mutex<Option<Arc<ParentRoles>>> = Mutex::new(None);
+/// Makes logins change the catalogs one at a time. Its holder may wait for a transaction, so no statement takes it.
+static COPYING_ROLES: Mutex<()> = Mutex::new(());
 
 /// The roles of a parent, without their passwords, in a form that is the same for all PostgreSQL versions.
 #[derive(Serialize, Deserialize)]
@@ -36,7 +39,7 @@ pub(super) struct ParentRoles {
 
 type Roles = BTreeMap<Oid, Role>;
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Role {
     name: String,
     powers: Powers,
@@ -86,9 +89,11 @@ impl ParentRoles {
     pub(super) fn apply(self, instance: &Arc<Instance>, database: &str) -> PgResult<()> {
         // This may wait for the database's lock, which must not delay logins to other databases.
         let mut session = maintenance_session(instance, database)?;
-        let mut newest = NEWEST_ROLES.lock();
-        let newer = newest.take().filter(|known| known.lsn > self.lsn);
-        let parent = &newest.insert(newer.unwrap_or(self)).roles;
+        let _copying = COPYING_ROLES.lock();
+        let newer = NEWEST_ROLES.lock().clone().filter(|known| known.lsn > self.lsn);
+        let newest = newer.unwrap_or_else(|| Arc::new(self));
+        *NEWEST_ROLES.lock() = Some(newest.clone());
+        let parent = &newest.roles;
         let steps = [free_names, copy_attributes, copy_rds_markers, remove_memberships, add_memberships];
         steps
             .into_iter()
@@ -111,16 +116,6 @@ impl Session {
     pub(super) fn commit_durably(&mut self) -> PgResult<()> {
         self.commit()?.map_or(Ok(()), |lsn| self.info.shared.engine.pool().wait_durable(lsn))
     }
-}
-
-/// Returns a notice if a statement changes roles on a branch, where such a change may not last.
-pub(crate) fn role_change_notice(utility: &UtilityStatement) -> Option<PgError> {
-    use UtilityStatement::{AlterGroup, AlterRole, DropRole, GrantRole};
-    BranchMode::branch_name()?;
-    matches!(utility, AlterRole { .. } | AlterGroup { .. } | DropRole { .. } | GrantRole(_)).then(|| {
-        let message = "the next login to this branch undoes changes to the roles of its parent";
-        PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message)
-    })
 }
 
 fn read_roles(catalog: CatalogView<'_>) -> PgResult<Roles> {
@@ -268,7 +263,7 @@ fn remove_memberships(ddl: &Ddl<'_>, parent: &Roles) -> PgResult<()> {
 }
 
 /// Whether a role of the parent may stay a member of a role that was created on the branch. That role must not lead to
-/// an attribute that the member lacks, or to a role of the parent of which it is not a member.
+/// an attribute that the member lacks, or to a role of the parent that it cannot become there.
 fn is_harmless(member: Oid, branch_role: Oid, parent: &Roles, own: &Roles) -> bool {
     let Some(held) = parent.get(&member) else { return false };
     let has_powers_of = |role: &Role| {
@@ -276,21 +271,21 @@ fn is_harmless(member: Oid, branch_role: Oid, parent: &Roles, own: &Roles) -> bo
         is_superuser
             || !role.is_rds_role && role.powers.iter().zip(held.powers).all(|(given, held)| held || !given)
     };
-    let in_parent = reachable_roles(member, parent, |_| true);
-    let reached = reachable_roles(branch_role, own, |oid| is_branch_role(oid, parent));
+    let in_parent = reachable_roles(member, parent, |_, options| options.set || options.admin);
+    let reached = reachable_roles(branch_role, own, |oid, _| is_branch_role(oid, parent));
     reached.into_iter().all(|oid| match is_branch_role(oid, parent) {
         true => own.get(&oid).is_some_and(has_powers_of),
         false => oid != member && in_parent.contains(&oid),
     })
 }
 
-/// Returns `start` and the roles of which it is a member, directly or through the roles that `passes` accepts.
-fn reachable_roles(start: Oid, roles: &Roles, passes: impl Fn(Oid) -> bool) -> BTreeSet<Oid> {
+/// Returns `start` and the roles of which it is a member, through the memberships that `passes` accepts for a member.
+fn reachable_roles(start: Oid, roles: &Roles, passes: impl Fn(Oid, Membership) -> bool) -> BTreeSet<Oid> {
     let (mut found, mut pending) = (BTreeSet::from([start]), vec![start]);
     while let Some(oid) = pending.pop() {
-        let memberships =
-            roles.get(&oid).filter(|_| passes(oid)).into_iter().flat_map(|role| role.memberships.keys());
-        pending.extend(memberships.filter(|role| found.insert(**role)));
+        let memberships = roles.get(&oid).into_iter().flat_map(|role| &role.memberships);
+        let passed = memberships.filter(|(_, options)| passes(oid, **options)).map(|(role, _)| *role);
+        pending.extend(passed.filter(|role| found.insert(*role)));
     }
     found
 }
