@@ -76,3 +76,35 @@ fn an_init_script_has_the_current_rights_of_its_caller() {
     parent.expect_error("postgres", "SELECT redoubt_reset_branch('b', to_start => true)", "has been dropped");
     parent.expect("postgres@b", "TABLE people", "ci");
 }
+
+#[test]
+fn a_table_that_cannot_be_analyzed_only_loses_its_statistics() {
+    let parent = Parent::start(&[]);
+    parent.run(&format!(
+        "CREATE EXTENSION postgres_fdw; CREATE TABLE old AS SELECT 'secret' AS name, 0 AS year;
+         CREATE SERVER own FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port '{}', dbname 'postgres');
+         CREATE USER MAPPING FOR postgres SERVER own;
+         CREATE TABLE people (name text, year int) PARTITION BY LIST (year);
+         CREATE FOREIGN TABLE far PARTITION OF people FOR VALUES IN (0) SERVER own OPTIONS (table_name 'old');
+         CREATE TABLE \"Near\" PARTITION OF people DEFAULT;
+         INSERT INTO people VALUES ('secret', 1), ('secret', 1)",
+        parent.server.port
+    ));
+    parent.run("ANALYZE people");
+    parent.run(&create_with_script("b", "UPDATE \"Near\" SET name = 'masked'; TRUNCATE old"));
+    let common =
+        "SELECT tablename, most_common_vals FROM pg_stats WHERE schemaname = 'public' AND attname = 'name'";
+    parent.expect("postgres@b", common, "Near|{masked}");
+}
+
+#[test]
+fn an_init_script_can_close_the_databases_that_it_does_not_mask() {
+    let parent = Parent::start(&[]);
+    parent.run("CREATE DATABASE payroll");
+    parent.run("CREATE DATABASE shop");
+    let script = "DROP DATABASE payroll; ALTER DATABASE shop ALLOW_CONNECTIONS false";
+    parent.run(&create_with_script("b", script));
+    parent.expect_refusal("postgres@b dbname=payroll", "database \"payroll\" does not exist");
+    parent.expect_refusal("postgres@b dbname=shop", "is not currently accepting connections");
+    parent.expect("postgres dbname=payroll", "SELECT 1", "1");
+}

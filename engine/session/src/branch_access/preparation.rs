@@ -7,8 +7,11 @@ use crate::instance::Instance;
 use crate::login::read_shared_catalogs;
 use redoubt_buffer::{EVENT_LOG_NODE, LOAD_HISTORY_NODE, RelKey};
 use redoubt_catalog::ddl::Ddl;
-use redoubt_catalog::index_oids as index;
-use redoubt_catalog::rows::{PgDatabase, PgStatistic, PgStatisticExtData, PgSubscription};
+use redoubt_catalog::names::quote_qualified;
+use redoubt_catalog::rows::{
+    PgClass, PgDatabase, PgNamespace, PgStatistic, PgStatisticExtData, PgSubscription,
+};
+use redoubt_catalog::{CatalogView, RelKind, index_oids as index};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::branch_mode::BranchMode;
@@ -126,10 +129,39 @@ impl Instance {
     /// first, because ANALYZE keeps those of an empty table and of a column whose target is 0.
     fn rebuild_statistics(self: &Arc<Self>, database: &str) -> PgResult<()> {
         let mut session = maintenance_session(self, database)?;
-        session.change_catalogs(delete_statistics)?;
+        let mut tables = Vec::new();
+        session.change_catalogs(|ddl| {
+            tables = table_names(ddl.catalog_view())?;
+            delete_statistics(ddl)
+        })?;
         session.commit_durably()?;
-        run_without_client(&mut session, "ANALYZE", "an init script").map(drop)
+        if run_without_client(&mut session, "ANALYZE", "an init script").is_ok() {
+            return Ok(());
+        }
+        // One table ends the whole statement, for example if it has a foreign partition. It stays without statistics.
+        for table in tables {
+            if let Err(error) =
+                run_without_client(&mut session, &format!("ANALYZE {table}"), "an init script")
+            {
+                tracing::warn!(%error, table, "could not analyze a table after the init script");
+            }
+        }
+        Ok(())
     }
+}
+
+/// Returns the quoted names of the tables that a plain ANALYZE processes.
+fn table_names(catalog: CatalogView<'_>) -> PgResult<Vec<String>> {
+    let mut classes = catalog.scan::<PgClass>()?;
+    classes.retain(|class| {
+        matches!(class.relkind, RelKind::Table | RelKind::MatView | RelKind::PartitionedTable)
+            && !class.relpersistence.is_temporary()
+    });
+    let name = |class: &PgClass| {
+        let schema = catalog.row_by_oid::<PgNamespace>(class.relnamespace)?;
+        Ok(quote_qualified(Some(&schema.nspname), &class.relname))
+    };
+    classes.iter().map(name).collect()
 }
 
 /// Disables the subscriptions and makes them forget their slots, which are the parent's.
