@@ -16,13 +16,14 @@ use redoubt_session::{Instance, Session, run_blocking};
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const PROTOCOL_3_0: u32 = 3 << 16;
 /// The value of the private login parameter which announces that the description of a client's login follows.
 const FORWARDED_LOGIN: &str = "forwarded";
 /// The limit on that description. Each of the parent's roles takes about 200 bytes of it.
 const MAX_LOGIN_BYTES: usize = 256 << 20;
+const RESPONSE_BUFFER_BYTES: usize = 8192;
 
 /// A client that may connect to a branch.
 pub(crate) struct BranchRelay {
@@ -63,12 +64,74 @@ impl BranchRelay {
             let _branch_has_gone = to_branch.shutdown().await;
             std::future::pending().await
         };
+        let mut position = MessagePosition::default();
         tokio::select! {
-            () = requests => {}
-            _ = tokio::io::copy(&mut from_branch, &mut to_client) => {}
+            () = requests => return,
+            _ = forward_responses(&mut from_branch, &mut to_client, &mut position) => return,
             () = forward_interrupts(&session, client_socket) => {}
         }
+        if position.is_between_messages() {
+            let error =
+                PgError::new(code::ADMIN_SHUTDOWN, "terminating connection due to administrator command");
+            // A client that does not read must not delay a shutdown.
+            tokio::select! {
+                biased;
+                () = reject_client(&mut to_client, &error) => {}
+                () = std::future::ready(()) => {}
+            }
+        }
     }
+}
+
+/// How much of a message the client has been sent.
+#[derive(Default)]
+struct MessagePosition {
+    /// The type and the length, while they are incomplete.
+    header: Vec<u8>,
+    remaining_body_bytes: usize,
+}
+
+impl MessagePosition {
+    fn advance(&mut self, mut sent: &[u8]) {
+        loop {
+            let body_bytes = self.remaining_body_bytes.min(sent.len());
+            self.remaining_body_bytes -= body_bytes;
+            let Some((byte, rest)) = sent[body_bytes..].split_first() else { return };
+            sent = rest;
+            self.header.push(*byte);
+            if let [_, a, b, c, d] = self.header[..] {
+                self.remaining_body_bytes = u32::from_be_bytes([a, b, c, d]).saturating_sub(4) as usize;
+                self.header.clear();
+            }
+        }
+    }
+
+    fn is_between_messages(&self) -> bool {
+        self.header.is_empty() && self.remaining_body_bytes == 0
+    }
+}
+
+/// Copies the branch's responses until it closes the connection. `position` is right wherever this future is dropped.
+async fn forward_responses(
+    branch: &mut Socket,
+    client: &mut (impl AsyncWrite + Unpin),
+    position: &mut MessagePosition,
+) -> io::Result<()> {
+    let mut buffer = BytesMut::with_capacity(RESPONSE_BUFFER_BYTES);
+    while branch.read_buf(&mut buffer).await? > 0 {
+        let mut unsent = &buffer[..];
+        while !unsent.is_empty() {
+            let (sent, rest) = unsent.split_at(client.write(unsent).await?);
+            if sent.is_empty() {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            position.advance(sent);
+            unsent = rest;
+        }
+        client.flush().await?;
+        buffer.clear();
+    }
+    Ok(())
 }
 
 /// Forwards cancel requests to the branch. Completes when the connection must end.

@@ -17,6 +17,12 @@ fn send_cancel_request(port: u16, key: &[u8]) {
     request.read_until_closed();
 }
 
+#[track_caller]
+fn expect_termination(client: &mut RawClient) {
+    let last = client.read_until_closed().pop().expect("an error");
+    assert_eq!(last.error_text(), "57P01 terminating connection due to administrator command");
+}
+
 #[test]
 fn a_suffix_or_an_option_names_the_branch() {
     let parent = Parent::start(&[]);
@@ -45,6 +51,9 @@ fn a_suffix_or_an_option_names_the_branch() {
     let longest = "r".repeat(63);
     parent.run(&format!("CREATE USER {longest}"));
     parent.expect(&format!("{longest}@pr-42"), "SHOW redoubt.branch", "pr-42");
+    let truncated = format!("{}@subsidiary", &longest[..60]);
+    parent.run(&format!("CREATE USER \"{truncated}\""));
+    parent.expect(&truncated, "SELECT current_user", &truncated[..63]);
 
     parent.run("CREATE USER \"ann@pr-42\"; CREATE USER \"ann@example.com\"");
     parent.run("CREATE DATABASE \"shop@pr-42\"");
@@ -147,7 +156,7 @@ fn the_parent_forwards_cancel_requests_and_ends_sessions() {
     let sql = format!("SELECT backend_type, application_name FROM pg_stat_activity WHERE pid = {pid}");
     parent.expect("postgres", &sql, "branch connection|b");
     parent.run(&format!("SELECT pg_terminate_backend({pid})"));
-    client.read_until_closed();
+    expect_termination(&mut client);
     wait_until("the statement has ended", || sleepers() == "0");
 }
 
@@ -179,7 +188,7 @@ fn a_branch_is_reached_through_readers_and_after_a_switchover() {
 
     client.query("BEGIN; INSERT INTO t VALUES (2)");
     run_redoubt(&["ctl", "failover"], &parent.server.dir).expect("a switchover");
-    client.read_until_closed();
+    expect_termination(&mut client);
     parent.expect("postgres@b", "TABLE t", "1");
 }
 

@@ -59,8 +59,9 @@ impl Instance {
             match key.as_str() {
                 "user" | "database" => {
                     // The suffix goes first, because truncating it would lead to another branch, or to the parent.
+                    let whole = truncate_name(value);
                     if let Some((base, destination)) = Destination::split_suffix(value)
-                        && !self.has_role_or_database(key == "user", value)?
+                        && !(whole.len() > base.len() && self.has_role_or_database(key == "user", whole)?)
                     {
                         value.truncate(base.len());
                         named.push(destination);
@@ -88,9 +89,6 @@ impl Instance {
     }
 
     fn has_role_or_database(&self, is_role: bool, name: &str) -> PgResult<bool> {
-        if truncate_name(name) != name {
-            return Ok(false);
-        }
         read_shared_catalogs(self, |catalog| {
             Ok(if is_role {
                 catalog.role_by_name(name)?.is_some()
