@@ -74,7 +74,7 @@ enum Command {
     #[command(subcommand)]
     Branch(branches::Arguments),
     /// Runs a branch or a moment for the server that has started this process.
-    #[command(hide = true, name = crate::managed_branches::child::PROCESS_COMMAND)]
+    #[command(hide = true, name = crate::datadir::process_discovery::BRANCH_COMMAND)]
     BranchProcess {
         /// The branch's folder. It is only for `ps` to show.
         folder: PathBuf,

@@ -83,10 +83,13 @@ pub(crate) fn serve_requests() {
 
 fn maintain(manager: &Manager, stopped: &mpsc::Receiver<()>) {
     let (mut check_list_at, mut last_error) = (Instant::now(), None);
-    while stopped.recv_timeout(MAINTENANCE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+    let mut interval = MAINTENANCE_INTERVAL;
+    while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
         if !manager.store.folders.exist() {
+            interval = LIST_CHECK_INTERVAL;
             continue;
         }
+        interval = MAINTENANCE_INTERVAL;
         let mut outcome = manager.stop_idle_processes();
         let is_list_due = Instant::now() >= check_list_at;
         if is_list_due {

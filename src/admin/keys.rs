@@ -56,9 +56,10 @@ impl KeyStatus {
 /// on, members that join the cluster need that master key.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyStatus> {
     encryption::rotate(dir)?;
-    for branch in store::data_directories(dir) {
-        encryption::rotate(&branch)?;
-    }
     SharedConfig::for_directory(dir)?.synchronise(ConfigSyncLevel::Receive)?;
+    let outcomes =
+        store::data_directories(dir)?.into_iter().map(|branch| encryption::rotate(&branch).map(drop));
+    // One damaged branch must not leave the others with the old key.
+    outcomes.fold(Ok(()), Result::and)?;
     KeyStatus::read(dir)
 }

@@ -143,6 +143,12 @@ pub(super) fn cluster_identity(volume: &Volume, dir: &Path, location: &Location)
     {
         return Ok(home);
     }
+    Ok(directory_identity(dir)?)
+}
+
+/// Returns what distinguishes a directory from its copies.
+pub(crate) fn directory_identity(dir: &Path) -> io::Result<ClusterLocation> {
+    let (path, inode) = (dir.canonicalize()?, dir.metadata()?);
     // No program can set a file's creation time. Some file systems lack it, and some renumber their inodes.
     let born = inode
         .created()

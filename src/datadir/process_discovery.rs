@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 
 /// The lock file of a [`redoubt_io::DirectoryLock`].
 const LOCK_FILE: &str = ".lock";
+/// The hidden command that runs a branch or a moment.
+pub(crate) const BRANCH_COMMAND: &str = "branch-process";
 
 /// The kinds of member process, in the order in which they are stopped. Engines need their storage nodes until they
 /// exit.
@@ -23,6 +25,8 @@ pub(crate) enum ProcessKind {
     Server,
     /// A member that `redoubt start` supervises, and that stops with it.
     Supervised,
+    /// A branch or a moment. It holds no lock of its parent's directory.
+    Branch,
     /// A storage node that was started on its own.
     Node,
 }
@@ -45,7 +49,11 @@ pub(crate) fn make_discoverable(dir: &Path) -> Option<File> {
 /// Returns the directory's member processes that this user can see, sorted by kind.
 pub(crate) fn list_processes(dir: &Path) -> Vec<Process> {
     // A writer that has fenced another has locked only its PID file.
-    let files = member_dirs(dir).flat_map(|folder| [folder.join(LOCK_FILE), folder.join("pid"), folder]);
+    list_holders(member_dirs(dir).flat_map(|folder| [folder.join(LOCK_FILE), folder.join("pid"), folder]))
+}
+
+/// Returns the member processes that have one of `files` open for writing, or locked, sorted by kind.
+pub(crate) fn list_holders(files: impl Iterator<Item = PathBuf>) -> Vec<Process> {
     let locks =
         Vec::from_iter(files.filter_map(|path| Some((path.canonicalize().ok()?, path.metadata().ok()?))));
     let pids = dir_entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
@@ -117,6 +125,7 @@ impl Process {
         let has = |option| arguments.iter().any(|word| word.split('=').next() == Some(option));
         let kind = match arguments.iter().find(|word| !word.starts_with('-'))?.as_str() {
             "node" | "writer" | "reader" if has("--owned") => ProcessKind::Supervised,
+            BRANCH_COMMAND => ProcessKind::Branch,
             "node" => ProcessKind::Node,
             "writer" | "reader" => ProcessKind::ManuallyStartedInstance,
             "start" if has("--node") => ProcessKind::Node,

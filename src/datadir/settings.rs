@@ -25,7 +25,10 @@ use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 const POOL_BYTES_PER_CAPACITY_UNIT: f64 = (1 << 30) as f64;
 
 /// The size of the log files of a branch. Even an unchanged branch has several, so they are small.
-const BRANCH_LOG_CHUNK_BYTES: usize = 2 << 20;
+const BRANCH_LOG_CHUNK_BYTES: usize = 1 << 20;
+/// How much log a branch keeps before it builds pages. Each start begins a new file, so a branch that is often started
+/// reaches this size with hardly any changes.
+const BRANCH_LAZY_LOG_BYTES: u64 = 6 << 20;
 
 /// Loads the settings (defaults, then the configuration files, then the command line) and the client authentication
 /// rules.
@@ -346,10 +349,10 @@ pub(crate) fn shard_count(settings: &Settings, nodes_here: usize) -> usize {
 pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
     let bytes = |parameter| settings.int(parameter) as u64 * 1024;
     let mut defaults = ShardOptions::default();
+    let (log_bytes, mut lazy_bytes) = (bytes(Parameter::LogSize), bytes(Parameter::LogLazySize));
     if BranchMode::current().is_some() {
-        defaults.chunk_bytes = BRANCH_LOG_CHUNK_BYTES;
+        (defaults.chunk_bytes, lazy_bytes) = (BRANCH_LOG_CHUNK_BYTES, BRANCH_LAZY_LOG_BYTES);
     }
-    let (log_bytes, lazy_bytes) = (bytes(Parameter::LogSize), bytes(Parameter::LogLazySize));
     // Above half of the log ring, page images would be built only when almost no log space is left.
     if lazy_bytes > log_bytes / 2 {
         return Err(format!(

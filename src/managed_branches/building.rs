@@ -3,7 +3,7 @@
 
 use super::ConnectToSocketFn;
 use super::child::ChildProcess;
-use super::folder::{Folder, HOLD_FILE};
+use super::folder::Folder;
 use super::list::OriginSummary;
 use crate::backup::archiving::{ARCHIVER_SOCKET, ENGINE_CLOCK_ZERO};
 use crate::backup::branch::SourceClusterState;
@@ -15,8 +15,7 @@ use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, disk_space, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_archive::{
-    Archive, ArchiveError, ArchiveListingSource, ArchiveRequest, BaseImage, RestorePlan, RestoreTarget,
-    RetentionHoldRef, Time,
+    Archive, ArchiveError, ArchiveListingSource, ArchiveRequest, BaseImage, RestorePlan, RestoreTarget, Time,
 };
 use redoubt_functions::Oid;
 use redoubt_page::Lsn;
@@ -72,9 +71,7 @@ impl BuildSpec {
                 create_origin(process, &archive, &plan.with_packed_changes())?
             }
             OriginSource::Branch { folder: old, origin } => {
-                if old.0.join(HOLD_FILE).exists() {
-                    folder.write_json(HOLD_FILE, &old.read_json::<RetentionHoldRef>(HOLD_FILE)?)?;
-                }
+                folder.share_hold_of(old)?;
                 (BaseImage::duplicate(&old.origin_dir(), &folder.origin_dir())?, *origin)
             }
         };
@@ -144,7 +141,7 @@ fn create_origin(
     // A moment's hold stays unconfirmed, so that it expires if this machine is lost. A branch publishes its index, so
     // that the archive keeps only the objects that the branch needs.
     if let Some(hold) = image.retention_hold().filter(|_| process.spec.name.is_some()) {
-        folder.write_json(HOLD_FILE, &hold)?;
+        folder.write_hold(hold)?;
         let owner = format!("{} in {}", process.spec.label(), cloning::describe_place(&folder.0)?);
         image.publish_to_archive(&folder.origin_dir(), &owner)?;
         origin.held_bytes = archive.base_backup_bytes(plan);

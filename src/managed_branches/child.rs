@@ -22,8 +22,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// The hidden command that runs a branch or a moment.
-pub(crate) const PROCESS_COMMAND: &str = "branch-process";
 /// The port in the name of the private socket.
 pub(super) const PORT: u16 = 5432;
 /// The request socket that exists exactly while the process accepts connections.

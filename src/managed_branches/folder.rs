@@ -3,33 +3,38 @@
 
 use super::child::{CONTROL_SOCKET, ControlRequest};
 use super::poll;
-use crate::datadir::directory;
+use crate::backup::location::directory_identity;
 use crate::datadir::origin::BASE_IMAGE_DIR;
-use crate::datadir::requests::{self, RESPONSE_TIMEOUT, RequestConnection};
+use crate::datadir::process_discovery::{self, ProcessKind};
+use crate::datadir::requests::{self, RequestConnection};
+use crate::datadir::{directory, encryption};
 use crate::error::{Context, Result};
 use crate::progress;
 use redoubt_archive::{BaseImage, RetentionHoldRef};
-use redoubt_session::branches::InterruptCheck;
-use serde::Serialize;
+use redoubt_crypto::TRAILER_BYTES;
+use redoubt_protocol::ClusterLocation;
+use redoubt_session::branches::{InitScript, InterruptCheck};
+use rustix::process::Signal;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 const BRANCHES_DIR: &str = "branches";
 const DATA_DIR: &str = "data";
-/// The retention hold that keeps the origin's objects in the archive, if they are not linked.
-pub(super) const HOLD_FILE: &str = "hold.json";
-pub(super) const INIT_FILE: &str = "init.json";
+const HOLD_FILE: &str = "hold.json";
+const INIT_FILE: &str = "init.json";
 const IN_USE_LOCK: &str = "in-use.lock";
 const START_LOCK: &str = "start.lock";
 const RUNNING_LOCK: &str = "running.lock";
 const SLOTS_LOCK: &str = "slots.lock";
 const TRASH_LOCK: &str = "trash.lock";
-/// How long a process may take to stop. It ends itself well before that.
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a process may take to answer on its control socket, or to stop. It ends itself well before that.
+pub(super) const HUNG_AFTER: Duration = Duration::from_secs(10);
 
 /// What a folder holds. The kind is the first word of its name.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,8 +63,16 @@ impl FolderKind {
 pub(super) struct Folders(PathBuf);
 
 /// The folder of one branch or moment.
-#[derive(Clone, PartialEq, Serialize, serde::Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Folder(pub(super) PathBuf);
+
+/// The retention hold that keeps an origin's objects in the archive, if they are not linked.
+#[derive(Serialize, Deserialize)]
+struct StoredHold {
+    hold: RetentionHoldRef,
+    /// The identity of the `DIR/branches` in which the hold was taken. A copy of that directory must not release it.
+    taken_in: [u64; 3],
+}
 
 /// Marks a folder as in use until it is dropped.
 pub(super) struct Lease(File);
@@ -83,11 +96,14 @@ impl Folders {
         Folder(self.0.join(format!("{}{key}", kind.prefix())))
     }
 
-    pub(super) fn list(&self, kind: FolderKind) -> Vec<Folder> {
-        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+    pub(super) fn list(&self, kind: FolderKind) -> Result<Vec<Folder>> {
+        let entries = match fs::read_dir(&self.0) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            entries => entries?.collect::<io::Result<_>>()?,
+        };
         let is_of_kind =
             |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(kind.prefix());
-        entries.filter(is_of_kind).map(|entry| Folder(entry.path())).collect()
+        Ok(entries.into_iter().filter(is_of_kind).map(|entry| Folder(entry.path())).collect())
     }
 
     /// Creates a folder unless it exists. Not even the group may enter it, because its socket asks for no password.
@@ -96,7 +112,7 @@ impl Folders {
         created.context(format!("could not make directory \"{}\"", folder.0.display()))
     }
 
-    /// Makes the creation and the renaming of folders durable.
+    /// Makes the renaming of folders durable.
     pub(super) fn sync(&self) -> Result<()> {
         Ok(File::open(&self.0)?.sync_all()?)
     }
@@ -124,11 +140,11 @@ impl Folders {
 
     /// Deletes the discarded folders, and releases their holds on the archive.
     pub(super) fn empty_trash(&self) -> Result<()> {
-        if self.list(FolderKind::Trash).is_empty() {
+        if self.list(FolderKind::Trash)?.is_empty() {
             return Ok(());
         }
         let _alone = self.lock_trash()?;
-        let outcomes = self.list(FolderKind::Trash).into_iter().map(|folder| self.delete(&folder));
+        let outcomes = self.list(FolderKind::Trash)?.into_iter().map(|folder| self.delete(&folder));
         outcomes.fold(Ok(()), Result::and)
     }
 
@@ -138,18 +154,35 @@ impl Folders {
     }
 
     fn delete(&self, folder: &Folder) -> Result<()> {
-        let hold_of = |folder: &Folder| folder.read_json::<RetentionHoldRef>(HOLD_FILE).ok();
-        // After a reset to its start, a branch's new folder has the hold of the old one.
-        let is_shared = |hold: &RetentionHoldRef| {
-            self.list(FolderKind::Branch).iter().any(|other| hold_of(other).as_ref() == Some(hold))
+        let remove = |dir: &Path| match fs::remove_dir_all(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.context(format!("could not remove \"{}\"", dir.display())),
         };
-        match hold_of(folder) {
-            Some(hold) if is_shared(&hold) => {}
-            Some(hold) => hold.release()?,
+        match folder.read_hold()? {
+            // The space is freed first, because the archive may be unreachable.
+            Some(stored) => remove(&folder.data_dir()).and_then(|()| self.release_unless_needed(&stored))?,
             None => BaseImage::release_hold_of_abandoned_image(&folder.origin_dir())?,
         }
         progress::mark_step("branch-hold-released");
-        fs::remove_dir_all(&folder.0).context(format!("could not remove \"{}\"", folder.0.display()))
+        remove(&folder.0)
+    }
+
+    fn release_unless_needed(&self, StoredHold { hold, taken_in }: &StoredHold) -> Result<()> {
+        // After a reset to its start, a branch's new folder has the hold of the old one.
+        for other in self.list(FolderKind::Branch)? {
+            if other.read_hold()?.is_some_and(|other| other.hold == *hold) {
+                return Ok(());
+            }
+        }
+        let [id, path_hash, device_id] = *taken_in;
+        if directory_identity(&self.0)?.is_same_cluster(&ClusterLocation { id, path_hash, device_id }) {
+            return Ok(hold.release()?);
+        }
+        tracing::warn!(
+            hold = hold.created_at().0,
+            "a deleted branch's hold on the archive stays, because this directory is a copy of the one that took it"
+        );
+        Ok(())
     }
 }
 
@@ -162,12 +195,42 @@ impl Folder {
         self.data_dir().join(BASE_IMAGE_DIR)
     }
 
-    pub(super) fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<T> {
+    pub(super) fn write_hold(&self, hold: RetentionHoldRef) -> Result<()> {
+        let ClusterLocation { id, path_hash, device_id } = directory_identity(&self.0.join(".."))?;
+        self.write_json(HOLD_FILE, &StoredHold { hold, taken_in: [id, path_hash, device_id] })
+    }
+
+    /// Gives this folder the hold of `old`, if that has one.
+    pub(super) fn share_hold_of(&self, old: &Self) -> Result<()> {
+        old.read_hold()?.map_or(Ok(()), |stored| self.write_json(HOLD_FILE, &stored))
+    }
+
+    fn read_hold(&self) -> Result<Option<StoredHold>> {
+        self.0.join(HOLD_FILE).try_exists()?.then(|| self.read_json(HOLD_FILE)).transpose()
+    }
+
+    /// Stores the init script. It may contain secrets, so it is encrypted with the data key of `parent`, if any.
+    pub(super) fn write_init_script(&self, script: &InitScript, parent: &Path) -> Result<()> {
+        let Some(cipher) = encryption::cipher_of(parent)? else { return self.write_json(INIT_FILE, script) };
+        let mut bytes = [&serde_json::to_vec(script)?[..], &[0; TRAILER_BYTES]].concat();
+        cipher.encrypt(INIT_FILE.as_bytes(), &mut bytes);
+        self.write_json(INIT_FILE, &hex::encode(bytes))
+    }
+
+    pub(super) fn read_init_script(&self, parent: &Path) -> Result<InitScript> {
+        let Some(cipher) = encryption::cipher_of(parent)? else { return self.read_json(INIT_FILE) };
+        let mut bytes = hex::decode(self.read_json::<String>(INIT_FILE)?).unwrap_or_default();
+        let json =
+            cipher.decrypt(INIT_FILE.as_bytes(), &mut bytes).map_err(|_| "the init script is damaged")?;
+        Ok(serde_json::from_slice(json)?)
+    }
+
+    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<T> {
         let read = || -> Result<T> { Ok(serde_json::from_slice(&fs::read(self.0.join(name))?)?) };
         read().context(format!("could not read \"{}\"", self.0.join(name).display()))
     }
 
-    pub(super) fn write_json(&self, name: &str, value: &impl Serialize) -> Result<()> {
+    fn write_json(&self, name: &str, value: &impl Serialize) -> Result<()> {
         Ok(directory::write_durably(&self.0.join(name), &serde_json::to_string(value)?)?)
     }
 
@@ -186,14 +249,28 @@ impl Folder {
         Ok(try_lock(&self.0.join(START_LOCK), File::try_lock)?)
     }
 
+    /// Waits for the right to start or delete the folder. Returns `None` after `wait`, and no lock if the folder is gone.
+    pub(super) fn lock_start_if_it_exists(
+        &self,
+        wait: Duration,
+        check: InterruptCheck<'_>,
+    ) -> Result<Option<Option<File>>> {
+        poll(wait, check, || {
+            Ok(if self.0.try_exists()? { self.try_lock_start()?.map(Some) } else { Some(None) })
+        })
+    }
+
     /// Takes the lock that a new process inherits, and holds for its whole life.
     pub(super) fn try_lock_running(&self) -> Result<Option<File>> {
         Ok(try_lock(&self.0.join(RUNNING_LOCK), File::try_lock)?)
     }
 
+    /// Returns whether the folder has a process. If that cannot be told, as without a free descriptor, it may have one.
     pub(super) fn is_running(&self) -> bool {
-        let lock = File::open(self.0.join(RUNNING_LOCK));
-        lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        match File::open(self.0.join(RUNNING_LOCK)) {
+            Ok(lock) => lock.try_lock_shared().is_err(),
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        }
     }
 
     /// Returns how long ago the last lease ended.
@@ -206,25 +283,53 @@ impl Folder {
 
     /// Returns the LSN from which the clone starts, if its process accepts connections. A process whose outside access
     /// differs stops instead.
-    pub(super) fn check_process(&self, has_outside_access: bool) -> Option<u64> {
-        let call = RequestConnection::from(requests::connect(&self.0, CONTROL_SOCKET).ok()?);
-        call.request(&ControlRequest::Check { has_outside_access }, Some(RESPONSE_TIMEOUT)).ok()
+    pub(super) fn check_process(&self, has_outside_access: bool) -> Result<Option<u64>> {
+        let ask = |call: RequestConnection| {
+            call.request(&ControlRequest::Check { has_outside_access }, Some(HUNG_AFTER)).ok()
+        };
+        Ok(self.connect_to_process()?.map(RequestConnection::from).and_then(ask))
+    }
+
+    /// Returns `None` if no process listens. A failure of this process is an error, so that it never takes a healthy
+    /// branch for a hung one.
+    fn connect_to_process(&self) -> Result<Option<UnixStream>> {
+        use io::ErrorKind::{ConnectionRefused, NotFound};
+        match requests::connect(&self.0, CONTROL_SOCKET) {
+            Err(error) if matches!(error.kind(), NotFound | ConnectionRefused) => Ok(None),
+            Err(error) if requests::is_timeout(&error) => Ok(None),
+            connected => Ok(Some(connected?)),
+        }
     }
 
     /// Stops the folder's process, and waits for its end. The caller must hold a lock that keeps others from starting
     /// one.
     pub(super) fn stop_process(&self, check: InterruptCheck<'_>) -> Result<()> {
-        if let Ok(mut control) = requests::connect(&self.0, CONTROL_SOCKET) {
+        if let Some(mut control) = self.connect_to_process()? {
             let _it_has_ended =
                 control.write_all((serde_json::to_string(&ControlRequest::Stop)? + "\n").as_bytes());
         }
         self.wait_for_exit(check)
     }
 
-    /// Waits for the end of a process that has no control socket any more, or that does not answer on it.
+    /// Waits for the end of a process that has no control socket any more, or that does not answer on it. If it hangs,
+    /// it is killed, which loses no more than a crash does.
     pub(super) fn wait_for_exit(&self, check: InterruptCheck<'_>) -> Result<()> {
-        let ended = poll(STOP_TIMEOUT, check, || Ok((!self.is_running()).then_some(())))?;
-        Ok(ended.ok_or_else(|| format!("the process in \"{}\" does not answer", self.0.display()))?)
+        let wait = || poll(HUNG_AFTER, check, || Ok((!self.is_running()).then_some(())));
+        if wait()?.is_some() {
+            return Ok(());
+        }
+        self.kill_process()?;
+        Ok(wait()?.ok_or_else(|| format!("the process in \"{}\" does not end", self.0.display()))?)
+    }
+
+    pub(super) fn kill_process(&self) -> Result<()> {
+        let holders = process_discovery::list_holders([self.0.join(RUNNING_LOCK)].into_iter());
+        // An instance holds the lock for a moment whenever it looks for the process.
+        for process in holders.iter().filter(|process| process.kind == ProcessKind::Branch) {
+            tracing::warn!(pid = %process.pid, "killing the process of a branch, because it does not answer");
+            process.signal(Signal::KILL)?;
+        }
+        Ok(())
     }
 
     /// Stops the process unless the folder is in use, and discards the folder unless it is a branch's. Returns whether

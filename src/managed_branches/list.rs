@@ -17,6 +17,9 @@ pub(super) struct BranchList {
     /// The folders that are still being built, or no longer used. Only these are ever deleted, so the loss of the
     /// metadata deletes no branch.
     pub(super) unused_folders: Vec<FolderId>,
+    /// Raised before a folder is deleted. A change that has timed out may still happen, but not after another change.
+    #[serde(default)]
+    pub(super) deletion_count: u64,
 }
 
 /// Where a branch's files are. A reset gives the branch a new folder.
@@ -56,6 +59,14 @@ impl BranchList {
     pub(super) fn get_mut(&mut self, name: &str) -> Result<&mut BranchRecord> {
         let found = self.branches.get_mut(name).filter(|record| !record.has_expired());
         found.ok_or_else(|| sql_error(code::UNDEFINED_OBJECT, format!("branch \"{name}\" does not exist")))
+    }
+
+    /// Returns a branch, unless it has been given another folder than `folder`.
+    pub(super) fn get_unchanged(&mut self, name: &str, folder: FolderId) -> Result<&mut BranchRecord> {
+        let found = Some(self.get_mut(name)?).filter(|record| record.folder == folder);
+        found.ok_or_else(|| {
+            sql_error(code::OBJECT_IN_USE, format!("branch \"{name}\" was reset concurrently"))
+        })
     }
 
     /// Removes the expired branches, and marks their folders as unused.

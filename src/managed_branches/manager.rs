@@ -3,7 +3,7 @@
 use super::building::{BuildSpec, InitSpec, OriginSource};
 use super::child::{ChildSpec, PORT};
 use super::failure::to_sql_error;
-use super::folder::{Folder, FolderKind, INIT_FILE, Lease};
+use super::folder::{Folder, FolderKind, Lease};
 use super::list::{self, BranchList, BranchRecord, FolderId, OriginSummary, sql_error};
 use super::process::Children;
 use super::requests::Request;
@@ -102,24 +102,26 @@ impl Manager {
         let Some(folder) = self.store.folder(old.folder) else {
             return self.forward(old.folder, Request::Reset { name: name.into(), target }, check);
         };
-        let script = old.has_init_script.then(|| folder.read_json::<InitScript>(INIT_FILE)).transpose()?;
+        let script =
+            old.has_init_script.then(|| folder.read_init_script(&self.store.directory)).transpose()?;
         let source = match target {
             ResetTarget::Parent => self.archive_source(&BranchPoint::Present)?,
             ResetTarget::Start => OriginSource::Branch { folder, origin: old.origin },
         };
         let build = self.build_spec(source, script, old.access.owner, true)?;
-        self.build_branch(name, old.access.has_outside_access, build, check, |list, folder, origin| {
-            let record = list.get_mut(name)?;
-            if record.folder != old.folder {
-                return Err(sql_error(
-                    code::OBJECT_IN_USE,
-                    format!("branch \"{name}\" was reset concurrently"),
-                ));
-            }
+        let commit = |list: &mut BranchList, folder, origin| {
+            let record = list.get_unchanged(name, old.folder)?;
             (record.folder, record.origin) = (folder, origin);
             list.unused_folders.push(old.folder);
             Ok(())
-        })?;
+        };
+        if let Err(error) = self.build_branch(name, old.access.has_outside_access, build, check, commit) {
+            // The build may have failed because another command has deleted the old folder.
+            if let Ok(mut list) = self.store.read() {
+                list.get_unchanged(name, old.folder)?;
+            }
+            return Err(error);
+        }
         tracing::info!(branch = name, "reset a branch");
         // The trash is left to the maintenance, because deleting many links takes a while.
         if let Err(error) = self.store.discard(old.folder, START_WAIT, check) {
@@ -144,9 +146,8 @@ impl Manager {
             Ok(())
         })?;
         let Some(folder) = self.store.folder(list.get_mut(name)?.folder) else { return Ok(()) };
-        let lock = || Ok(if folder.0.exists() { folder.try_lock_start()?.map(Some) } else { Some(None) });
-        let _start = poll(Duration::MAX, check, lock)?;
-        match folder.check_process(is_allowed) {
+        let _start = folder.lock_start_if_it_exists(Duration::MAX, check)?;
+        match folder.check_process(is_allowed)? {
             Some(_) => Ok(()),
             None => folder.stop_process(check),
         }
@@ -158,7 +159,7 @@ impl Manager {
             let Some(folder) = self.store.folder(record.folder) else {
                 return self.connect_remotely(name, &record, check).map(Some);
             };
-            if !folder.data_dir().exists() && self.store.find(name)?.folder == record.folder {
+            if !folder.data_dir().try_exists()? && self.store.find(name)?.folder == record.folder {
                 let message = format!("the files of branch \"{name}\" are missing");
                 return Err(PgError::new(code::UNDEFINED_FILE, message).hint("Drop the branch.").into());
             }
@@ -207,11 +208,11 @@ impl Manager {
     ) -> Result<Option<BranchEndpoint>> {
         let Some(lease) = folder.try_lease()? else { return Ok(None) };
         let running = || folder.check_process(has_outside_access);
-        let mut start_lsn = running();
+        let mut start_lsn = running()?;
         if start_lsn.is_none()
             && let Some(_start) = folder.try_lock_start()?
         {
-            start_lsn = match running() {
+            start_lsn = match running()? {
                 None => start()?.map(|origin| origin.lsn),
                 started_meanwhile => started_meanwhile,
             };
@@ -225,7 +226,7 @@ impl Manager {
         let timeout = Duration::from_secs(self.settings()?.int(Parameter::BranchIdleTimeout) as u64);
         let mut outcome = Ok(());
         for kind in [FolderKind::Branch, FolderKind::Moment, FolderKind::Relay] {
-            for folder in self.store.folders.list(kind) {
+            for folder in self.store.folders.list(kind)? {
                 let is_due = if folder.is_running() {
                     folder.idle_time() >= timeout
                 } else {
@@ -263,7 +264,9 @@ impl Manager {
                 Ok(())
             })?;
             progress::mark_step("branch-folder-listed");
-            build.init.iter().try_for_each(|init| folder.write_json(INIT_FILE, &init.script))?;
+            if let Some(init) = &build.init {
+                folder.write_init_script(&init.script, &self.store.directory)?;
+            }
             let spec = self.child_spec(&folder, Some(name), has_outside_access, Some(build))?;
             let origin = self.run_child(&spec, BUILD_SLOT_WAIT, check)?;
             folder.wait_for_exit(check)?;
@@ -298,7 +301,7 @@ impl Manager {
         let folders = &self.store.folders;
         let take_slot = || {
             let Some(_slots) = folders.try_lock_slots()? else { return Ok(None) };
-            let mut running = Vec::from_iter(folders.list(kind).into_iter().filter(Folder::is_running));
+            let mut running = Vec::from_iter(folders.list(kind)?.into_iter().filter(Folder::is_running));
             running.sort_by_cached_key(|folder| Reverse(folder.idle_time()));
             let mut running_count = running.len();
             for folder in &running {

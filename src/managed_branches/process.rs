@@ -1,9 +1,11 @@
 //! Starts the process of a branch or a moment, and ends it with this server.
 
-use super::child::{ChildSpec, PROCESS_COMMAND};
+use super::child::ChildSpec;
 use super::failure::Failure;
+use super::folder::{Folder, HUNG_AFTER};
 use super::list::OriginSummary;
 use super::wait_for_message;
+use crate::datadir::process_discovery::BRANCH_COMMAND;
 use crate::error::{Context, Error, Result};
 use crate::program;
 use parking_lot::{Condvar, Mutex};
@@ -19,10 +21,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
 
-/// How long a stopping server waits for its branches.
-const END_TIMEOUT: Duration = Duration::from_secs(10);
 /// A longer line of a branch's log is split.
 const MAX_LOG_LINE_BYTES: u64 = 1 << 20;
 
@@ -35,8 +34,8 @@ pub(super) struct Children {
 
 #[derive(Default)]
 struct ChildrenState {
-    /// The sockets that are the processes' standard input, by PID. A process ends when its socket is closed.
-    lifelines: BTreeMap<u32, UnixStream>,
+    /// The socket that is each process's standard input, and its folder, by PID. A process ends when its socket is closed.
+    lifelines: BTreeMap<u32, (UnixStream, Folder)>,
     is_server_stopping: bool,
 }
 
@@ -58,7 +57,7 @@ impl Children {
         // An upgrade may already have replaced the file from which this process was started.
         let child = Command::new("/proc/self/exe")
             .arg0(program::binary_path()?)
-            .arg(PROCESS_COMMAND)
+            .arg(BRANCH_COMMAND)
             .arg(&spec.folder.0)
             .stdin(OwnedFd::from(input))
             .stdout(running_lock)
@@ -75,7 +74,7 @@ impl Children {
         };
         let thread = || thread::Builder::new().name("redoubt-branch".into());
         thread().spawn(watch).map_err(Error::ThreadSpawn)?;
-        state.lifelines.insert(pid, kept);
+        state.lifelines.insert(pid, (kept, spec.folder.clone()));
         drop(state);
         let mut exchange = || -> Result<OriginSummary> {
             lifeline.write_all((serde_json::to_string(spec)? + "\n").as_bytes())?;
@@ -92,12 +91,15 @@ impl Children {
         outcome
     }
 
-    /// Ends all processes, and waits for them.
+    /// Ends all processes, and waits for them. Those that hang are killed.
     pub(super) fn end_all(&self) {
         let mut state = self.state.lock();
         state.is_server_stopping = true;
-        state.lifelines.values().for_each(|lifeline| drop(lifeline.shutdown(Shutdown::Both)));
-        self.one_has_ended.wait_while_for(&mut state, |state| !state.lifelines.is_empty(), END_TIMEOUT);
+        state.lifelines.values().for_each(|(lifeline, _)| drop(lifeline.shutdown(Shutdown::Both)));
+        self.one_has_ended.wait_while_for(&mut state, |state| !state.lifelines.is_empty(), HUNG_AFTER);
+        for error in state.lifelines.values().filter_map(|(_, folder)| folder.kill_process().err()) {
+            tracing::warn!(%error, "could not end a branch");
+        }
     }
 }
 

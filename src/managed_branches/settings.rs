@@ -34,7 +34,6 @@ const FIXED_SETTINGS: &[&str] = &[
     "archive_mode=off",
     "redoubt.shards=1",
     "redoubt.log_size=256MB",
-    "redoubt.log_lazy_size=16MB",
     "redoubt.file_cache_size=0",
     "redoubt.column_cache_file_size=0",
     "redoubt.prewarm=off",

@@ -2,14 +2,14 @@
 
 use super::folder::{Folder, FolderKind, Folders};
 use super::list::{BranchList, BranchRecord, FolderId, LIST_KEY};
-use super::{never_interrupted, poll, run_in_thread};
+use super::{never_interrupted, run_in_thread};
 use crate::backup::update_json;
 use crate::datadir::directory::ProcessMode;
 use crate::datadir::joining::Machine;
 use crate::datadir::metadata;
 use crate::error::Result;
 use crate::progress;
-use redoubt_client::MirroredMetadata;
+use redoubt_client::MetadataStore;
 use redoubt_page::Lsn;
 use redoubt_session::branches::{BranchInfo, BranchState, InterruptCheck};
 use std::path::{Path, PathBuf};
@@ -25,13 +25,13 @@ pub(crate) struct BranchStore {
     pub(super) folders: Folders,
     /// This directory's instance, if the cluster has several machines.
     pub(super) machine_id: Option<u16>,
-    metadata: OnceLock<MirroredMetadata>,
+    metadata: OnceLock<Box<dyn MetadataStore>>,
 }
 
 /// Returns the data directories of the complete branches in a cluster's directory.
-pub(crate) fn data_directories(dir: &Path) -> Vec<PathBuf> {
-    let folders = Folders::of(dir).list(FolderKind::Branch);
-    folders.iter().map(Folder::data_dir).filter(|data| ProcessMode::detect(data).is_some()).collect()
+pub(crate) fn data_directories(dir: &Path) -> Result<Vec<PathBuf>> {
+    let folders = Folders::of(dir).list(FolderKind::Branch)?;
+    Ok(folders.iter().map(Folder::data_dir).filter(|data| ProcessMode::detect(data).is_some()).collect())
 }
 
 impl BranchStore {
@@ -45,14 +45,14 @@ impl BranchStore {
         Ok(current.map(|(name, record)| self.describe(name, record)).collect())
     }
 
-    /// Returns the name and the data directory of each branch on this machine.
+    /// Returns the name and the data directory of each branch that has files on this machine.
     pub(crate) fn local_branches(&self) -> Result<Vec<(String, PathBuf)>> {
         if !self.folders.exist() {
             return Ok(Vec::new());
         }
         let local =
             |(name, record): (String, BranchRecord)| Some((name, self.folder(record.folder)?.data_dir()));
-        Ok(self.read()?.branches.into_iter().filter_map(local).collect())
+        Ok(self.read()?.branches.into_iter().filter_map(local).filter(|(_, data)| data.exists()).collect())
     }
 
     pub(crate) fn describe_branch(&self, name: &str) -> Result<BranchInfo> {
@@ -84,12 +84,16 @@ impl BranchStore {
 
     /// Drops the expired branches, and moves this machine's unused folders to the trash.
     pub(super) fn discard_unused_folders(&self) -> Result<()> {
+        let folders = self.folders.list(FolderKind::Branch)?;
+        if folders.is_empty() {
+            return Ok(());
+        }
         let list = self.update(|list| {
             list.remove_expired();
             Ok(())
         })?;
         // A crash before a new folder was entered in the list leaves one without data.
-        for folder in self.folders.list(FolderKind::Branch) {
+        for folder in folders {
             let is_listed = |list: &BranchList| {
                 let mut ids = list.branches.values().map(|record| &record.folder).chain(&list.unused_folders);
                 ids.any(|id| self.folder(*id).as_ref() == Some(&folder))
@@ -97,7 +101,7 @@ impl BranchStore {
             if !folder.data_dir().exists()
                 && let Some(_start) = folder.try_lock_start()?
                 && !is_listed(&self.read()?)
-                && !folder.data_dir().exists()
+                && !folder.data_dir().try_exists()?
             {
                 self.folders.discard(&folder)?;
             }
@@ -110,11 +114,14 @@ impl BranchStore {
     /// Moves an unused folder to the trash, unless it is on another machine or somebody is still building it.
     pub(super) fn discard(&self, id: FolderId, wait: Duration, check: InterruptCheck<'_>) -> Result<()> {
         let Some(folder) = self.folder(id) else { return Ok(()) };
-        let lock = || Ok(if folder.0.exists() { folder.try_lock_start()?.map(Some) } else { Some(None) });
-        let Some(start_lock) = poll(wait, check, lock)? else { return Ok(()) };
+        let Some(start_lock) = folder.lock_start_if_it_exists(wait, check)? else { return Ok(()) };
         if start_lock.is_some() {
             // Its builder may have finished since the caller read the list.
-            if !self.read()?.unused_folders.contains(&id) {
+            let list = self.update(|list| {
+                list.deletion_count = list.deletion_count.wrapping_add(1);
+                Ok(())
+            })?;
+            if !list.unused_folders.contains(&id) {
                 return Ok(());
             }
             folder.stop_process(check)?;
@@ -148,9 +155,12 @@ impl BranchStore {
     pub(super) fn update(&self, change: impl Fn(&mut BranchList) -> Result<()>) -> Result<BranchList> {
         let store = match self.metadata.get() {
             Some(store) => store,
-            None => metadata::open(&self.directory).map(|store| self.metadata.get_or_init(|| store))?,
+            None => {
+                let store = metadata::open_mirrored_value(&self.directory, LIST_KEY)?;
+                self.metadata.get_or_init(|| Box::new(store))
+            }
         };
-        update_json(store, LIST_KEY, change)
+        update_json(&**store, LIST_KEY, change)
     }
 
     fn describe(&self, name: String, record: BranchRecord) -> BranchInfo {

@@ -112,6 +112,34 @@ fn a_kill_during_a_reset_leaves_the_old_branch_or_the_new() {
 }
 
 #[test]
+fn a_drop_in_a_copy_of_the_directory_leaves_the_originals_hold() {
+    let mut fixture = Fixture::new();
+    fixture.server().psql(CREATE);
+    assert_eq!(fixture.server.take().expect("it runs").stop(), Some(0));
+    let copy = fixture.home.0.with_file_name("copy");
+    assert!(Command::new("cp").arg("-a").args([&fixture.home.0, &copy]).status().expect("cp runs").success());
+    branch(&copy, &["drop", "b"]);
+    assert_eq!(folder_count(&copy), 0);
+    fixture.start();
+    fixture.check("a drop in a copy", Some("-1"));
+}
+
+#[test]
+fn a_drop_frees_the_disk_without_the_archive_and_releases_the_hold_later() {
+    let mut fixture = Fixture::new();
+    fixture.server().psql(CREATE);
+    assert_eq!(fixture.server.take().expect("it runs").stop(), Some(0));
+    let away = fixture.archive.0.with_file_name("away");
+    fs::rename(&fixture.archive.0, &away).expect("renamed");
+    branch(&fixture.home.0, &["drop", "b"]);
+    let mut folders = fs::read_dir(fixture.home.0.join("branches")).expect("listed").flatten();
+    assert!(!folders.any(|folder| folder.path().join("data").exists()));
+    fs::rename(&away, &fixture.archive.0).expect("renamed");
+    fixture.start();
+    fixture.check("a drop without the archive", None);
+}
+
+#[test]
 fn a_kill_at_each_step_of_a_create_is_survived() {
     let mut fixture = Fixture::new();
     for step in BUILD_STEPS {

@@ -1,10 +1,11 @@
 //! Tests the limits on the processes and the lifetime of branches and moments.
 
 use super::{
-    ROWS, assert_refused, branch, folder_count, open_session, process_ids, query, start_parent, states,
+    ROWS, assert_refused, branch, folder_count, list, open_session, process_ids, query, start_parent, states,
     try_branch, try_query,
 };
 use crate::{DataDir, set_and_reload, wait_until};
+use std::process::Command;
 
 #[test]
 fn an_idle_branch_makes_room_and_a_busy_one_does_not() {
@@ -22,6 +23,40 @@ fn an_idle_branch_makes_room_and_a_busy_one_does_not() {
     assert_eq!(query(&server, "a", ROWS), "1,2");
     wait_until("the idle branch stops", || states(dir) == "a:idle b:idle");
     assert_eq!(process_ids(dir), [""; 0]);
+}
+
+#[test]
+fn a_hung_branch_is_killed_by_a_login_a_drop_and_a_stop() {
+    let home = DataDir::new("hung");
+    let (server, dir) = (start_parent(&home, &[]), &home.0);
+    let hang = || {
+        assert!(
+            Command::new("kill").arg("-STOP").args(process_ids(dir)).status().expect("kill runs").success()
+        )
+    };
+    ["a", "b"].into_iter().for_each(|name| branch(dir, &["create", name]));
+    query(&server, "a", "INSERT INTO t VALUES (2)");
+    hang();
+    assert_eq!(query(&server, "a", ROWS), "1,2");
+    hang();
+    branch(dir, &["drop", "a"]);
+    assert_eq!(folder_count(dir), 1);
+    query(&server, "b", ROWS);
+    hang();
+    assert_eq!(server.stop(), Some(0));
+    wait_until("the processes are gone", || process_ids(dir).is_empty());
+}
+
+#[test]
+fn a_branch_that_is_often_started_stays_small() {
+    let home = DataDir::new("small");
+    let (server, dir) = (start_parent(&home, &["redoubt.max_running_branches=1"]), &home.0);
+    ["a", "b"].into_iter().for_each(|name| branch(dir, &["create", name]));
+    for name in ["a", "b"].repeat(25) {
+        query(&server, name, "UPDATE t SET n = n + 1");
+    }
+    assert_eq!(query(&server, "a", ROWS), "26");
+    assert!(list(dir)[1]["own_bytes"].as_u64().is_some_and(|bytes| bytes < 16 << 20), "{:?}", list(dir));
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! Tests that a branch outlives whatever happens to its parent, and that its process does not.
 
-use super::{ROWS, branch, folder_count, list, open_session, process_ids, query, start_parent, try_query};
+use super::{
+    ROWS, branch, folder_count, list, open_session, process_ids, query, start_parent, try_branch, try_query,
+    write_script,
+};
 use crate::{
     DataDir, archive_folder, archive_objects, run_redoubt, s3, set_and_reload, start, start_with_env,
     wait_until,
@@ -45,6 +48,27 @@ fn a_branch_survives_a_kill_a_backtrack_and_an_upgrade_of_its_parent() {
     let restored = DataDir::new("restored");
     crate::restore(dir, &[], &restored.0).expect("restored");
     assert_eq!(list(&restored.0).len(), 0);
+}
+
+#[test]
+fn the_list_survives_a_rollback_and_the_loss_of_the_metadata() {
+    let home = DataDir::new("list");
+    let (server, dir) = (start_parent(&home, &[]), &home.0);
+    let stored = dir.join("meta/metadata/branches");
+    // This copy is from the middle of the create, when the branch's folder still counted as unused.
+    let script = write_script(&home, "SELECT pg_sleep(1)");
+    let old_list = std::thread::scope(|scope| {
+        scope.spawn(|| branch(dir, &["create", "b", "--init", &script]));
+        wait_until("the folder is listed", || stored.exists());
+        fs::read(&stored).expect("read")
+    });
+    query(&server, "b", "INSERT INTO t VALUES (10)");
+    assert_eq!(server.stop(), Some(0));
+    fs::write(&stored, old_list).expect("written");
+    let listed = try_branch(dir, &["list"]).expect("a list");
+    assert!(listed.contains(" idle ") && listed.contains("was restored"), "{listed}");
+    fs::remove_dir_all(dir.join("meta")).expect("removed");
+    assert_eq!(query(&start(dir, &[]), "b", ROWS), "1,10");
 }
 
 #[test]
@@ -104,7 +128,15 @@ fn a_branch_of_an_encrypted_cluster_is_encrypted_and_its_keys_are_listed() {
     let (old, new) = (run(&["ctl", "key", "new"]), run(&["ctl", "key", "new"]));
     fs::write(&keys, &old).expect("written");
     let server = start_with_env(dir, &["--copies=1"], |command| command.env("REDOUBT_KEY_FILE", &keys));
-    branch(dir, &["create", "b"]);
+    branch(
+        dir,
+        &[
+            "create",
+            "b",
+            "--init",
+            &write_script(&home, &format!("CREATE TABLE salt AS SELECT '{SECRET}' s")),
+        ],
+    );
     query(&server, "b", &format!("CREATE TABLE secrets AS SELECT '{SECRET}'::text"));
     let found = Command::new("grep").args(["-rlaF", SECRET]).arg(dir).output().expect("grep runs").stdout;
     assert_eq!(String::from_utf8_lossy(&found), "");
@@ -116,5 +148,5 @@ fn a_branch_of_an_encrypted_cluster_is_encrypted_and_its_keys_are_listed() {
     branch(dir, &["reset", "b"]);
     assert!(!run(&["ctl", "key", "status"]).contains("its branch"));
     fs::write(&keys, &new).expect("written");
-    assert_eq!(query(&server, "b", "SELECT to_regclass('secrets') IS NULL"), "t");
+    assert_eq!(query(&server, "b", "SELECT s FROM salt WHERE to_regclass('secrets') IS NULL"), SECRET);
 }
