@@ -55,8 +55,7 @@ const CRATE_LAYERS: &[(&str, &[&str])] = &[
 ];
 
 /// The modules of the binary, lowest layer first. Each may import those before it.
-const BINARY_MODULE_LAYERS: &str =
-    "error signals program progress import datadir instance backup managed_branches cluster admin launch cli lib main";
+const BINARY_MODULE_LAYERS: &str = "error signals program progress import datadir instance backup managed_branches cluster admin launch cli lib main";
 
 /// The maximum length of a source file.
 const MAX_FILE_LINES: usize = 600;

@@ -47,38 +47,11 @@ pub(crate) fn check_writable(store: &dyn MetadataStore) -> Result<()> {
 pub(super) fn with_local_copy(dir: &Path, store: impl MetadataStore + 'static) -> Result<MirroredMetadata> {
     let folder = dir.join(LOCAL_COPY_FOLDER);
     let copy = open_file_store(&folder)?;
-    remove_damaged_copies(&copy, &folder, MIRRORED_KEYS);
-    Ok(MirroredMetadata::new(Box::new(store), Box::new(copy)))
-}
-
-/// Opens one value that is not among the [`MIRRORED_KEYS`], but is protected like them. Only the members that use the
-/// value have a copy of it.
-pub(crate) fn open_mirrored_value(dir: &Path, key: &'static str) -> Result<impl MetadataStore + use<>> {
-    let folder = dir.join(LOCAL_COPY_FOLDER);
-    let (store, copy) = (open(dir)?, open_file_store(&folder)?);
-    remove_damaged_copies(&copy, &folder, &[key]);
-    let mirrored = MirroredMetadata::new(Box::new(OneValue(store, key)), Box::new(OneValue(copy, key)));
-    Ok(OneValue(mirrored, MIRRORED_KEYS[0]))
-}
-
-/// One value of a store, which every key refers to.
-struct OneValue<S>(S, &'static str);
-
-impl<S: MetadataStore> MetadataStore for OneValue<S> {
-    fn read(&self, _: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
-        self.0.read(self.1)
-    }
-
-    fn compare_and_set(&self, _: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
-        self.0.compare_and_set(self.1, expected, value)
-    }
-}
-
-fn remove_damaged_copies(copy: &SharedFileMetadata, folder: &Path, keys: &[&str]) {
-    for key in keys.iter().filter(|key| matches!(copy.read(key), Err(MetadataError::Damaged(_)))) {
+    for key in MIRRORED_KEYS.iter().filter(|key| matches!(copy.read(key), Err(MetadataError::Damaged(_)))) {
         // The next read of this key copies it again.
         let _removed_by_another = fs::remove_file(folder.join("metadata").join(key));
     }
+    Ok(MirroredMetadata::new(Box::new(store), Box::new(copy)))
 }
 
 fn open_file_store(folder: &Path) -> Result<SharedFileMetadata> {

@@ -9,7 +9,7 @@ use crate::datadir::joining::Machine;
 use crate::datadir::metadata;
 use crate::error::Result;
 use crate::progress;
-use redoubt_client::MetadataStore;
+use redoubt_client::MirroredMetadata;
 use redoubt_page::Lsn;
 use redoubt_session::branches::{BranchInfo, BranchState, InterruptCheck};
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub(crate) struct BranchStore {
     pub(super) folders: Folders,
     /// This directory's instance, if the cluster has several machines.
     pub(super) machine_id: Option<u16>,
-    metadata: OnceLock<Box<dyn MetadataStore>>,
+    metadata: OnceLock<MirroredMetadata>,
 }
 
 /// Returns the data directories of the complete branches in a cluster's directory.
@@ -156,11 +156,11 @@ impl BranchStore {
         let store = match self.metadata.get() {
             Some(store) => store,
             None => {
-                let store = metadata::open_mirrored_value(&self.directory, LIST_KEY)?;
-                self.metadata.get_or_init(|| Box::new(store))
+                let store = metadata::open(&self.directory)?;
+                self.metadata.get_or_init(|| store)
             }
         };
-        update_json(&**store, LIST_KEY, change)
+        update_json(store, LIST_KEY, change)
     }
 
     fn describe(&self, name: String, record: BranchRecord) -> BranchInfo {

@@ -31,7 +31,8 @@ fn every_page_with_examples_has_a_script() {
         if let Some(page) = name.strip_suffix(".md")
             && !examples(&read(&format!("docs/{name}"))).is_empty()
         {
-            let is_tested = PAGES_WITH_SCRIPTS.contains(&&*page.replace('-', "_")) || TESTED_ELSEWHERE.contains(&page);
+            let is_tested =
+                PAGES_WITH_SCRIPTS.contains(&&*page.replace('-', "_")) || TESTED_ELSEWHERE.contains(&page);
             assert!(is_tested, "no script runs the examples of docs/{name}");
         }
     }

@@ -13,8 +13,16 @@ use crate::metadata::{MetadataStore, ValueWithRevision};
 
 /// The metadata keys of which each cluster member keeps a local copy. The other keys need no copy: the volume layout is
 /// rebuilt from the segments, and roles and addresses are announced again.
-pub const MIRRORED_KEYS: &[&str] =
-    &["registry", "credentials", "configuration", "origin", "archive", "archive-location", "reservation"];
+pub const MIRRORED_KEYS: &[&str] = &[
+    "registry",
+    "credentials",
+    "configuration",
+    "origin",
+    "archive",
+    "archive-location",
+    "reservation",
+    "branches",
+];
 
 const VERSION_TRAILER_PREFIX: &str = "\n#version ";
 const TRAILER_BYTES: usize = VERSION_TRAILER_PREFIX.len() + 16 + 1 + 16;
