@@ -5,6 +5,8 @@ use crate::network::{command_output, run_ip_command};
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::members::{self, cluster_status, is_caught_up};
 use serde_json::Value;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::os::fd::AsFd;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -75,7 +77,8 @@ struct SlowCluster<'a> {
     /// How much the client writes during each fault.
     fault_bytes: u64,
     page_count: u64,
-    node_ports: String,
+    /// Every port that a node has had. A node takes a new one at each start.
+    node_ports: RefCell<BTreeSet<String>>,
 }
 
 impl Drop for SlowCluster<'_> {
@@ -104,22 +107,26 @@ fn enter_network_namespace() -> Result<(), String> {
     run_ip_command("link set lo up").map(drop)
 }
 
-/// Drops the packets between nodes that meet a condition of `nft`.
-fn drop_between_peers(ports: &str, condition: &str) {
-    let rules = format!(
-        "flush ruleset; table ip slow {{ chain input {{ type filter hook input priority 0; \
-         udp sport {{ {ports} }} udp dport {{ {ports} }} {condition} drop; }}; }}"
-    );
-    command_output(Command::new("nft").arg(rules)).expect("the rule is set");
-}
-
-/// Returns the ports of all nodes, as a list for `nft`.
-fn node_ports(status: &Value) -> String {
-    let addresses = (1..=6).map(|node| node_status(status, node)["listen"].as_str().expect("the node runs"));
-    Vec::from_iter(addresses.filter_map(|address| address.rsplit(':').next())).join(", ")
-}
-
 impl SlowCluster<'_> {
+    /// Drops the packets between nodes that meet a condition of `nft`.
+    fn drop_between_peers(&self, condition: &str) {
+        let ports = Vec::from_iter(self.node_ports.borrow().iter().cloned()).join(", ");
+        let rules = format!(
+            "flush ruleset; table ip slow {{ chain input {{ type filter hook input priority 0; \
+             udp sport {{ {ports} }} udp dport {{ {ports} }} {condition} drop; }}; }}"
+        );
+        command_output(Command::new("nft").arg(rules)).expect("the rule is set");
+    }
+
+    /// Notes the ports of the running nodes, and returns whether one is new.
+    fn note_ports(&self, status: &Value) -> bool {
+        let mut ports = self.node_ports.borrow_mut();
+        let known_count = ports.len();
+        let addresses = (1..=6).filter_map(|node| node_status(status, node)["listen"].as_str());
+        ports.extend(addresses.filter_map(|address| address.rsplit(':').next()).map(String::from));
+        ports.len() > known_count
+    }
+
     /// Polls the status until `is_done`. Meanwhile it keeps the nodes' bandwidth at which copying the volume lasts as long as
     /// a fault.
     fn run_until(&self, what: &str, mut is_done: impl FnMut(&Value) -> bool) {
@@ -129,6 +136,9 @@ impl SlowCluster<'_> {
         let mut next_limit_at = began;
         loop {
             let status = cluster_status(&self.cluster.server.dir);
+            if self.note_ports(&status) {
+                next_limit_at = Instant::now();
+            }
             if is_done(&status) {
                 return;
             }
@@ -140,7 +150,7 @@ impl SlowCluster<'_> {
                 next_limit_at = Instant::now() + began.elapsed().min(LIMIT_INTERVAL);
                 let rate = (written_bytes - first_bytes) * 1000 / began.elapsed().as_millis().max(1) as u64;
                 let limit = rate.max(SLICE_BYTES) * LOGS_PER_VOLUME / LOGS_PER_FAULT;
-                drop_between_peers(&self.node_ports, &format!("limit rate over {limit} bytes/second"));
+                self.drop_between_peers(&format!("limit rate over {limit} bytes/second"));
             }
             assert!(last_progress.1.elapsed() < STALL_TIMEOUT, "commits stop before {what}: {status:#}");
             let is_overdue =
@@ -173,7 +183,7 @@ impl SlowCluster<'_> {
 
     /// Kills a node, and returns how many pages it has sent. It gets no request between the count and its death.
     fn count_and_kill(&self, node: u64) -> u64 {
-        drop_between_peers(&self.node_ports, "");
+        self.drop_between_peers("");
         let mut count = None;
         wait("the node has answered all requests", || {
             let now = Some(self.sent_pages()[node as usize - 1]);
@@ -280,7 +290,7 @@ fn commits_continue_and_repairs_end_however_long_they_take() {
             load: &load,
             fault_bytes: LOGS_PER_FAULT * LOG_BYTES * percent / 100,
             page_count: page_count.parse().expect("a number"),
-            node_ports: node_ports(&cluster_status(&cluster.server.dir)),
+            node_ports: RefCell::default(),
         };
         slow.keep_nodes_away("one node away", &[5]);
         slow.keep_nodes_away("a zone away", &[1, 2]);
