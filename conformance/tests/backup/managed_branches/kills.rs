@@ -92,8 +92,9 @@ impl Fixture {
             self.server().log_tail()
         );
         assert_eq!(states(dir), if rows.is_some() { "b:running" } else { "" }, "{step}");
-        wait_until(step, || folder_count(dir) == count);
-        assert_eq!(count_backup_entries(dir, "holds"), if self.has_holds { count } else { 0 }, "{step}");
+        // A listing can miss a folder while it is renamed for its deletion, which comes before the hold's release.
+        let hold_count = if self.has_holds { count } else { 0 };
+        wait_until(step, || folder_count(dir) == count && count_backup_entries(dir, "holds") == hold_count);
     }
 
     fn check_reset_at(&mut self, step: &str, to_start: bool, has_happened: bool) {
