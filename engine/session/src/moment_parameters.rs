@@ -8,12 +8,26 @@ use crate::extended::PreparedStatement;
 use crate::portal::{check_bind_counts, check_types_known, plannable_statement};
 use crate::session::Session;
 use redoubt_analyze::{AnalyzeContext, Params, parameter_types_up_to_unknown_moment};
-use redoubt_error::{ErrorClass, PgError, PgResult};
+use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
+use redoubt_plan::Plan;
+use redoubt_plan::range::RangeKind;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_statement::scope::{StatementScope, analyze_context};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+const REMEDY: &str = "Write the moment in the statement's text.";
+
+/// Adds the remedy to the error for a plan whose columns are not the described ones, if the plan reads the past.
+pub(crate) fn explain_changed_columns(error: PgError, plan: &Plan) -> PgError {
+    if !plan.ranges.iter().any(|range| matches!(range.kind, RangeKind::Past(_))) {
+        return error;
+    }
+    error.hint(format!(
+        "A table had other columns at this moment than the statement was described with. {REMEDY}"
+    ))
+}
 
 impl PreparedStatement {
     /// Makes the description final, before it is sent to the client.
@@ -40,7 +54,14 @@ impl Session {
     pub(crate) fn describe_without_moment(&self, prepared: &mut PreparedStatement) -> PgResult<()> {
         let awaits_moment = !prepared.is_from_sql_prepare;
         prepared.awaits_moment = awaits_moment.into();
-        match self.set_description(prepared, Params::with_inferred_types(prepared.declared_types.clone())) {
+        let params = Params::with_inferred_types(prepared.declared_types.clone());
+        let described = self.set_description(prepared, params).map_err(|error| match error.code() {
+            code::UNDEFINED_TABLE | code::UNDEFINED_COLUMN => error.hint(format!(
+                "Until its moment has a value, a statement is described with today's tables. {REMEDY}"
+            )),
+            _ => error,
+        });
+        match described {
             Err(error) if awaits_moment && error.class() == ErrorClass::SyntaxOrAccessRule => {
                 // The position would refer to the text of another message.
                 prepared.describe_error = Some(redoubt_analyze::without_position(error));

@@ -397,7 +397,8 @@ impl PreparedStatement {
             return Ok(());
         }
         let message = "cached plan must not change result type";
-        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).routine("RevalidateCachedQuery"))
+        let error = PgError::new(code::FEATURE_NOT_SUPPORTED, message).routine("RevalidateCachedQuery");
+        Err(crate::moment_parameters::explain_changed_columns(error, &planned.plan))
     }
 
     /// Whether the statement returns rows.

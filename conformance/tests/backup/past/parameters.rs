@@ -69,7 +69,14 @@ pub(super) fn check_parameters(db: &mut Session, first: &str, second: &str) {
 
 /// Since `first`, `s.dropped` has been dropped and the columns of `t` have changed. At `second` they were today's.
 pub(super) fn check_descriptions(db: &mut Session, first: &str, second: &str) {
-    let changed = Err("0A000 cached plan must not change result type".into());
+    const REMEDY: &str = "Write the moment in the statement's text.";
+    let changed = Err(format!(
+        "0A000 cached plan must not change result type \
+         A table had other columns at this moment than the statement was described with. {REMEDY}"
+    ));
+    for rest in ["a FROM s.dropped", "gone FROM t"] {
+        db.expect_error(&format!("PREPARE early AS SELECT {rest} FOR SYSTEM_TIME AS OF $1"), REMEDY);
+    }
     let all = "SELECT * FROM t FOR SYSTEM_TIME AS OF $1 WHERE id = $2";
     db.send_parse("by_bind", all);
     let messages = db.run_prepared("by_bind", &[first, "7"]);

@@ -161,12 +161,7 @@ impl Analyzer<'_> {
             if !self.params.is_for_describe_only() {
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, MOMENT_IS_UNKNOWN).at(Some(raw.pos)));
             }
-            return self.transform_range_relation(&raw.relation).map_err(|error| {
-                error.hint(
-                    "Until its moment has a value, a statement is described with today's tables. \
-                     Write the moment in the statement's text.",
-                )
-            });
+            return self.transform_range_relation(&raw.relation);
         };
         let request = PastTableRequest {
             moment,
