@@ -1,6 +1,6 @@
 redoubt start -D data -c archive_mode=on
 redoubt ctl backup create -D data
-sql 'CREATE ROLE support; CREATE TABLE orders (id int PRIMARY KEY, customer int, total int);
+sql 'CREATE USER support; CREATE TABLE orders (id int PRIMARY KEY, customer int, total int);
      INSERT INTO orders VALUES (1, 7, 10), (2, 7, 20), (3, 8, 30)'
 moment=$(sql 'SELECT now()')
 sql 'DELETE FROM orders WHERE id = 1; UPDATE orders SET total = 0 WHERE id = 3'
@@ -17,3 +17,8 @@ sql 'DROP TABLE orders'
 example pg_dump '2027-01-05 14:30+01' "$moment" shop postgres
 expect orders_pkey "SELECT conname FROM pg_constraint WHERE conrelid = 'orders'::regclass"
 example 'GRANT pg_read_past'
+sql 'GRANT SELECT ON orders TO support'
+moment=$(sql 'SELECT now()')
+sql 'TRUNCATE orders'
+example 'support@' '5 minutes ago' "$moment" shop postgres
+printed 30

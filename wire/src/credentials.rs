@@ -138,6 +138,7 @@ impl ClientInfo {
             ignores_role_setting: false,
             ignores_stored_settings: false,
             is_background: false,
+            past_login: None,
             slot: redoubt_session::ConnectionSlot::Ordinary,
             logged_pid: None,
             logged_lines: 0,

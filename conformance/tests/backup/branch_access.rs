@@ -2,6 +2,7 @@
 
 mod connections;
 mod moments;
+mod past_privileges;
 mod preparation;
 mod roles;
 mod safe_mode;
@@ -37,9 +38,14 @@ impl Parent {
     /// Runs SQL in a new session. Returns the rows, or the error with its SQLSTATE if it has one.
     fn try_as(&self, user: &str, sql: &str) -> Result<String, String> {
         let options = ["-Atq", "-v", "ON_ERROR_STOP=1", "-v", "VERBOSITY=verbose", "-c", sql];
-        let output = self.psql_as(user).args(options).output().expect("psql runs");
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        output_or_error(self.psql_as(user).args(options))
+    }
+
+    /// Runs pg_dump, in the database `postgres` unless the options name another.
+    fn dump(&self, user: &str, options: &[&str]) -> Result<String, String> {
+        let (mut dump, port) = (Command::new("pg_dump"), self.server.port.to_string());
+        dump.args(["-w", "-h", "127.0.0.1", "-p", &port, "-U", user]).env("PGDATABASE", "postgres");
+        output_or_error(dump.args(options))
     }
 
     #[track_caller]
@@ -75,4 +81,10 @@ impl Parent {
             "SELECT redoubt_create_branch('{name}'), redoubt_grant_branch('{name}', 'public')"
         ));
     }
+}
+
+fn output_or_error(client: &mut Command) -> Result<String, String> {
+    let output = client.output().expect("the client runs");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }

@@ -45,7 +45,7 @@ pub use relations::past::{
     is_moment_unknown_error, parameter_types_up_to_unknown_moment, past_in_definition_error,
     past_of_wrong_kind_error,
 };
-pub use relations::row_security::{RowSecurity, policies_apply_to, row_security_restricts};
+pub use relations::row_security::{RowSecurity, policies_apply_to};
 pub use relations::rule::{EMPTY_EV_QUAL, Rule};
 pub use relations::updatable_view::{not_updatable_reason, supported_dml_commands};
 pub use relations::view::without_position;

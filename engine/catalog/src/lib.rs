@@ -75,6 +75,6 @@ pub use trigger::{TriggerEvent, TriggerTiming};
 pub use version::postgres_version;
 pub use view::{
     BTREE, Catalog, CatalogDependencies, CatalogState, CatalogView, DependencyRecording, GIST, HASH,
-    MANAGE_BRANCHES_ROLE, OrderFromBuiltinOperators, READ_PAST_ROLE, RdsRole, SPGIST, SessionCatalog,
-    SortOperators, Type,
+    MANAGE_BRANCHES_ROLE, OrderFromBuiltinOperators, PastPrivileges, PastRelation, READ_PAST_ROLE, RdsRole,
+    SPGIST, SessionCatalog, SortOperators, TodaysAccess, Type,
 };

@@ -84,6 +84,18 @@ impl RelKind {
         format!("This operation is not supported for {}.", self.plural())
     }
 
+    /// The word for a relation of this kind in "permission denied for ...".
+    pub fn noun_in_denials(self) -> &'static str {
+        match self {
+            Self::Sequence => "sequence",
+            Self::View => "view",
+            Self::MatView => "materialized view",
+            Self::ForeignTable => "foreign table",
+            Self::Index | Self::PartitionedIndex => "index",
+            _ => "table",
+        }
+    }
+
     fn plural(self) -> &'static str {
         match self {
             Self::Table => "tables",

@@ -9,6 +9,7 @@ mod foreign;
 mod functions;
 mod key_comparison;
 mod partition_bounds;
+mod past_privileges;
 mod privileges;
 mod publications;
 mod rds_roles;
@@ -19,6 +20,7 @@ mod types;
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
 pub use class_order::OrderFromBuiltinOperators;
 pub use dependencies::{CatalogDependencies, DependencyRecording};
+pub use past_privileges::{PastPrivileges, PastRelation, TodaysAccess};
 pub use privileges::{MANAGE_BRANCHES_ROLE, READ_PAST_ROLE};
 pub use rds_roles::RdsRole;
 pub use types::Type;
@@ -71,6 +73,7 @@ impl Catalog {
             shared_cache: self.shared_cache.clone(),
             local: TransactionLocalCatalog::default(),
             dependency_recorder: Default::default(),
+            past_privileges: None,
         }
     }
 
@@ -106,9 +109,20 @@ pub struct SessionCatalog {
     shared_cache: Arc<DatabaseCache>,
     local: TransactionLocalCatalog,
     dependency_recorder: dependencies::DependencyRecorder,
+    past_privileges: Option<Box<PastPrivileges>>,
 }
 
 impl SessionCatalog {
+    /// Gives the role of a session in the past these privileges, in place of those in the catalogs.
+    pub fn with_past_privileges(self, privileges: Option<PastPrivileges>) -> Self {
+        Self { past_privileges: privileges.map(Box::new), ..self }
+    }
+
+    /// Whether the session has been given such privileges.
+    pub fn has_past_privileges(&self) -> bool {
+        self.past_privileges.is_some()
+    }
+
     fn cache_for_lookup(&self, lookup: LookupKind) -> &DatabaseCache {
         if lookup.is_shared() { &self.shared_cache } else { &self.database_cache }
     }

@@ -95,9 +95,12 @@ pub(crate) fn look_up_login(
     database: &str,
     start: &SessionStart,
 ) -> PgResult<LoginInfo> {
-    let is_admitted = start.bypasses_login_checks;
+    let (is_admitted, past_login) = (start.bypasses_login_checks, start.past_login.as_ref());
     let txn = instance.shared.engine.txns().begin(backend, Isolation::ReadCommitted);
-    let role = with_catalog(instance, &txn, |catalog| role_for_login(catalog, user, is_admitted))?;
+    let role = with_catalog(instance, &txn, |catalog| match past_login {
+        Some(login) => login.role_row(catalog),
+        None => role_for_login(catalog, user, is_admitted),
+    })?;
     let no_database = || {
         fatal_error(code::UNDEFINED_DATABASE, format!("database \"{database}\" does not exist"))
             .routine("InitPostgres")
@@ -114,17 +117,16 @@ pub(crate) fn look_up_login(
         let mut activity = registration.activity.lock();
         (activity.database, activity.user) = (row.oid, role.oid);
     }
-    if !row.datallowconn && !is_admitted {
-        return Err(fatal_error(
-            code::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            format!("database \"{database}\" is not currently accepting connections"),
-        ));
+    if !is_admitted {
+        check_allows_connections(&row)?;
     }
     if !role.rolsuper {
         if start.slot == ConnectionSlot::Ordinary {
             check_reserved_connections(instance, &txn, role.oid)?;
         }
-        check_connect_privilege(instance, &txn, &row, role.oid)?;
+        if past_login.is_none() {
+            check_connect_privilege(instance, &txn, &row, role.oid)?;
+        }
         if start.slot != ConnectionSlot::Moved {
             check_limits(instance, &row, role.oid, user, role.rolconnlimit)?;
         }
@@ -134,16 +136,18 @@ pub(crate) fn look_up_login(
     if last_commit > instance.durable_lsn() {
         backend.depend_on_commit(last_commit);
     }
-    let stored_settings = match start.ignores_stored_settings {
-        true => Vec::new(),
-        false => with_catalog(instance, &txn, |catalog| read_stored_settings(catalog, row.oid, role.oid))?,
+    let stored_settings = match past_login {
+        Some(login) => login.stored_settings(),
+        None if start.ignores_stored_settings => Vec::new(),
+        None => with_catalog(instance, &txn, |catalog| read_stored_settings(catalog, row.oid, role.oid))?,
     };
     let locale = (row.datcollate.to_string(), row.datctype.to_string(), row.collation()?);
     Ok(LoginInfo {
         database: row.oid,
         user: role.oid,
         superuser: role.rolsuper,
-        may_replicate: with_catalog(instance, &txn, |catalog| catalog.may_replicate(role.oid))?,
+        may_replicate: past_login.is_none()
+            && with_catalog(instance, &txn, |catalog| catalog.may_replicate(role.oid))?,
         may_have_login_triggers: row.dathasloginevt,
         locale,
         stored_settings,
@@ -193,7 +197,20 @@ fn check_reserved_connections(instance: &Instance, txn: &Txn, role: Oid) -> PgRe
     ))
 }
 
-fn check_connect_privilege(instance: &Instance, txn: &Txn, row: &PgDatabase, role: Oid) -> PgResult<()> {
+pub(crate) fn check_allows_connections(row: &PgDatabase) -> PgResult<()> {
+    if row.datallowconn {
+        return Ok(());
+    }
+    let message = format!("database \"{}\" is not currently accepting connections", row.datname);
+    Err(fatal_error(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+}
+
+pub(crate) fn check_connect_privilege(
+    instance: &Instance,
+    txn: &Txn,
+    row: &PgDatabase,
+    role: Oid,
+) -> PgResult<()> {
     let name = &row.datname;
     let held = with_catalog(instance, txn, |catalog| {
         catalog.privileges_on_object(role, AclObjectKind::Database, row.datdba, row.datacl.as_ref())
@@ -230,7 +247,7 @@ fn check_limits(
 
 /// Returns the stored settings for all roles and databases, for the database, for the role, and for the role in the
 /// database, in that order.
-fn read_stored_settings(
+pub(crate) fn read_stored_settings(
     catalog: CatalogView<'_>,
     database: Oid,
     role: Oid,
@@ -251,7 +268,7 @@ fn read_stored_settings(
 }
 
 /// Reads the shared catalogs under a new snapshot.
-fn with_catalog<R>(
+pub(crate) fn with_catalog<R>(
     instance: &Instance,
     txn: &Txn,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<R>,
@@ -259,7 +276,7 @@ fn with_catalog<R>(
     with_database_catalog(instance, TEMPLATE1_OID, txn, read)
 }
 
-fn with_database_catalog<R>(
+pub(crate) fn with_database_catalog<R>(
     instance: &Instance,
     database: Oid,
     txn: &Txn,
@@ -405,11 +422,13 @@ pub(crate) fn read_database_catalogs<T>(
     database: Oid,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
+    with_own_transaction(instance, |txn| with_database_catalog(instance, database, txn, read))
+}
+
+/// Calls `read` in a transaction that belongs to no session.
+pub(crate) fn with_own_transaction<T>(instance: &Instance, read: impl FnOnce(&Txn) -> T) -> T {
     let backend = instance.shared.engine.txns().connect(0);
-    let result = {
-        let txn = instance.shared.engine.txns().begin(&backend, Isolation::ReadCommitted);
-        with_database_catalog(instance, database, &txn, read)
-    };
+    let result = read(&instance.shared.engine.txns().begin(&backend, Isolation::ReadCommitted));
     instance.shared.engine.txns().disconnect(&backend);
     result
 }

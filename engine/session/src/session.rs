@@ -50,6 +50,8 @@ pub struct SessionStart {
     /// Whether this is a background worker's session. It does not count towards any CONNECTION LIMIT, and DROP DATABASE
     /// terminates it.
     pub is_background: bool,
+    /// Today's privileges and settings, which replace the stored ones for a session in the past.
+    pub past_login: Option<crate::branch_access::PastLogin>,
     /// Which limits on connections apply.
     pub slot: ConnectionSlot,
     /// The process ID under which the new connection has already been logged, for `log_connections`. The session must
@@ -215,7 +217,8 @@ impl Session {
                 statement_timestamp_us: now,
             },
             registration,
-            catalog: instance.shared.catalog.new_session(found.database),
+            catalog: (instance.shared.catalog.new_session(found.database))
+                .with_past_privileges(start.past_login.map(|login| login.privileges)),
             settings: SessionSettings::new(settings),
             transaction_block: TransactionBlock::default(),
             txn: OnceCell::new(),
@@ -261,7 +264,9 @@ impl Session {
     ) -> PgResult<(Settings, Vec<PgError>)> {
         let mut settings = (*instance.settings()).clone();
         let warnings = found.apply_stored_settings(&mut settings, roles);
-        let is_privileged = |name: &str| found.may_set_superuser_parameter(instance, backend, name);
+        let is_privileged = |name: &str| {
+            Ok(start.past_login.is_none() && found.may_set_superuser_parameter(instance, backend, name)?)
+        };
         apply_startup_settings(&mut settings, &start.parameters, &is_privileged, roles)?;
         settings.set_internal(Parameter::SessionAuthorization, user);
         settings.set_internal(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });

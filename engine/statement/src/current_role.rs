@@ -116,7 +116,11 @@ impl Transaction<'_> {
         };
         if !is_allowed {
             let message = format!("permission {denied} to set {what} \"{name}\"");
-            return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+            let error = PgError::new(code::INSUFFICIENT_PRIVILEGE, message);
+            return Err(match self.catalog.has_past_privileges() {
+                true => error.detail("In the past, only superusers may change their role."),
+                false => error,
+            });
         }
         Ok(Some(chosen))
     }
@@ -181,9 +185,10 @@ impl Transaction<'_> {
         roles.current_user_oid = Some(current.oid);
     }
 
-    /// Runs `f` with `user` as the current user, so that everything it calls has that user's privileges.
+    /// Runs `f` with `user` as the current user, so that everything it calls has that user's privileges. A session
+    /// in the past that has only its own role's privileges stays that role.
     pub fn run_as_user<T>(self, user: Oid, f: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-        if user == self.session_info.user_oid() {
+        if user == self.session_info.user_oid() || self.catalog.has_past_privileges() {
             return f();
         }
         let scope = StatementScope::current(self)?;

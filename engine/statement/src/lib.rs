@@ -31,7 +31,7 @@ pub mod object_names;
 pub mod older_formats;
 mod omitted_versions;
 pub mod open;
-mod past;
+pub mod past;
 pub mod pipeline;
 pub mod plan_cache;
 mod plan_locks;

@@ -1,18 +1,34 @@
-//! Who may read a table as of a moment of the past (`docs/past.md`). The past is as private as a backup, so it needs a
-//! role of its own on top of today's privileges. Tables and columns are matched by OID and number, never by name.
+//! Checks the privileges of a query that reads the past (`docs/past.md`), with `FOR SYSTEM_TIME AS OF` or in a session
+//! that is connected to a moment. The rule for both is in engine/catalog/src/view/past_privileges.rs.
 
+use crate::branch_mode::BranchMode;
 use crate::env::{RelationLocking, StatementEnv};
-use crate::privileges::check_permission;
 use crate::scope::StatementScope;
-use redoubt_analyze::query::{Expr, PastTable, PastTableRequest, Perms, Query, RteKind};
-use redoubt_analyze::{past_in_definition_error, policies_apply_to, row_security_restricts, visit};
-use redoubt_catalog::{READ_PAST_ROLE, Relation};
+use redoubt_analyze::query::{Expr, PastTable, PastTableRequest, Perms, Query, RangeTblEntry, RteKind};
+use redoubt_analyze::{past_in_definition_error, visit};
+use redoubt_catalog::{CatalogView, PastRelation, READ_PAST_ROLE, RelKind};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
-use redoubt_functions::{Attribute, Datum, TupleDesc};
+use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::node::{Plan, RequiredPrivileges};
 use redoubt_plan::range::RangeKind;
 use redoubt_version::is_built_in;
+
+/// The relations that system views such as `pg_roles` may read for a session in the past. They hide the passwords.
+/// Other closed catalogs stay closed, because their views would choose rows by the privileges of that moment.
+const CATALOGS_BEHIND_SYSTEM_VIEWS: [&str; 2] = ["pg_authid", "pg_shadow"];
+
+/// Checks that a role has the privileges of `pg_read_past`.
+///
+/// # Errors
+/// `42501` if it does not.
+pub fn check_may_read_past(catalog: CatalogView<'_>, role: Oid) -> PgResult<()> {
+    if catalog.has_privileges_of(role, READ_PAST_ROLE)? {
+        return Ok(());
+    }
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "permission denied to read the past")
+        .detail("Only roles with privileges of the \"pg_read_past\" role may read the past."))
+}
 
 impl StatementEnv<'_> {
     /// Computes a statement's moment, and describes a table as it was then.
@@ -21,8 +37,13 @@ impl StatementEnv<'_> {
             return Err(past_in_definition_error());
         }
         self.tx.state.modes.past_reads.record();
+        if BranchMode::current().is_some() {
+            return Err(PgError::unsupported("FOR SYSTEM_TIME AS OF on a branch or on a moment of the past")
+                .detail("The past comes from the archive, and only the parent cluster has one.")
+                .hint("To read the parent's past, connect to the parent, without a suffix."));
+        }
         // This comes first, so that nobody else can make the server open a moment.
-        self.scope.check_may_read_past()?;
+        check_may_read_past(self.scope.catalog(), self.scope.session_info().user_oid())?;
         let moment_us = self.scope.compute_moment(&request.moment)?;
         self.tx.host.describe_past_table(self.scope, moment_us, request)
     }
@@ -32,71 +53,71 @@ impl StatementScope<'_> {
     /// Checks the privileges on a query's past tables. This cannot wait for the plan, because the clone applies the
     /// query's conditions to its statistics when it estimates them.
     pub(crate) fn check_past_tables(&self, query: &mut Query) -> PgResult<()> {
-        let mut result = Ok(());
-        if self.tx.state.modes.past_reads.count() > 0 {
-            visit::for_each_query(query, 0, &mut |level, _| {
-                for entry in &level.rtable {
-                    if let (RteKind::Past(table), Ok(())) = (&entry.kind, &result) {
-                        result = self.check_past_privileges(table, &entry.selected_columns);
-                    }
-                }
-            });
+        if self.tx.state.modes.past_reads.count() == 0 {
+            return Ok(());
         }
-        result
+        try_each_entry(query, &mut |entry| match &entry.kind {
+            RteKind::Past(table) => self.check_past_privileges(table, &entry.selected_columns),
+            _ => Ok(()),
+        })
     }
 
     /// Checks that the current role may read these columns of a past table. 0 is the whole row.
     pub(crate) fn check_past_privileges(&self, table: &PastTable, columns: &[i16]) -> PgResult<()> {
-        self.check_may_read_past()?;
         let (catalog, role) = (self.catalog(), self.session_info().user_oid());
+        check_may_read_past(catalog, role)?;
         if catalog.is_superuser(role)? {
             return Ok(());
         }
-        let was_owner = catalog.has_privileges_of(role, table.owner)?;
-        let denied = |what: String| {
-            PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied for table {}", table.name))
-                .detail(format!(
-                    "{what} has been dropped. Only the table's owner at that moment may read it."
-                ))
+        let past = PastRelation {
+            oid: table.relid,
+            name: &table.name,
+            kind: RelKind::Table,
+            owner: table.owner,
+            has_row_security: table.has_row_security,
+            forces_row_security: table.forces_row_security,
         };
-        let mut is_restricted = table.has_row_security
-            && row_security_restricts(&catalog, role, table.owner, table.forces_row_security)?;
-        match catalog.relation_by_oid(table.relid)? {
-            None if was_owner => {}
-            None => return Err(denied("The table".into())),
-            Some(today) => {
-                self.check_schema_usage(today.namespace)?;
-                let mut selected_columns = Vec::new();
-                for (position, (column, past)) in (1..).zip(table.columns.iter().zip(table.desc.attrs.iter()))
-                {
-                    if !columns.iter().any(|attno| *attno == 0 || *attno == position) {
-                        continue;
-                    }
-                    if still_has_column(&today, column.attnum, past) {
-                        selected_columns.push(column.attnum);
-                    } else if !was_owner {
-                        return Err(denied(format!("Column \"{}\"", past.name)));
-                    }
-                }
-                check_permission(&catalog, role, &select_privilege(&today, selected_columns))?;
-                is_restricted |= policies_apply_to(&catalog, role, &today)?;
-            }
-        }
-        if is_restricted {
-            let message =
-                format!("query would be affected by row-level security policy for table \"{}\"", table.name);
-            return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
-                .detail("The past of a table is closed to a role that row security restricts now, or restricted then."));
-        }
-        Ok(())
+        let read = (1..)
+            .zip(table.columns.iter().zip(table.desc.attrs.iter()))
+            .filter(|(position, _)| columns.contains(&0) || columns.contains(position))
+            .map(|(_, (column, attribute))| (column.attnum, &*attribute.name));
+        catalog.check_past_access(role, &past, read, catalog.todays_access(role, table.relid)?.as_ref())
     }
 
-    fn check_may_read_past(&self) -> PgResult<()> {
-        if self.catalog().has_privileges_of(self.session_info().user_oid(), READ_PAST_ROLE)? {
-            return Ok(());
+    /// In a session that has [`redoubt_catalog::PastPrivileges`], makes a query's views read as the session's role, and
+    /// checks what the query reads. This comes before policies, which must not filter the past, and before the planner,
+    /// which applies the query's operators to statistics. The plan's own check then has the same result.
+    pub(crate) fn apply_past_privileges(&self, query: &mut Query) -> PgResult<()> {
+        let catalog = self.catalog();
+        let Some(privileges) = catalog.past_privileges() else { return Ok(()) };
+        try_each_entry(query, &mut |entry| match &mut entry.kind {
+            RteKind::Subquery(view) if entry.perms_relid != 0 && is_built_in(entry.perms_relid) => {
+                try_each_entry(view, &mut |inner| self.open_catalog_behind_system_view(inner))
+            }
+            _ => Ok(()),
+        })?;
+        try_each_entry(query, &mut |entry| {
+            entry.check_as_user = 0;
+            if entry.perms_relid == 0 || entry.required_perms.0 == 0 {
+                return Ok(());
+            }
+            let relation = self.relation(entry.perms_relid)?;
+            if entry.required_perms != Perms::SELECT {
+                let message = format!("cannot change or lock rows of \"{}\" in the past", relation.name);
+                return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
+            }
+            privileges.check_may_read(&catalog, &relation, &entry.selected_columns)
+        })
+    }
+
+    fn open_catalog_behind_system_view(&self, entry: &mut RangeTblEntry) -> PgResult<()> {
+        if entry.perms_relid != 0
+            && is_built_in(entry.perms_relid)
+            && CATALOGS_BEHIND_SYSTEM_VIEWS.contains(&&*self.relation(entry.perms_relid)?.name)
+        {
+            entry.required_perms = Perms(0);
         }
-        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "permission denied to read the past")
-            .detail("Only roles with privileges of the \"pg_read_past\" role may use FOR SYSTEM_TIME AS OF."))
+        Ok(())
     }
 
     fn compute_moment(&self, moment: &Expr) -> PgResult<i64> {
@@ -124,22 +145,16 @@ pub(crate) fn past_table_of<'a>(plan: &'a Plan, privileges: &RequiredPrivileges)
     }
 }
 
-fn select_privilege(table: &Relation, selected_columns: Vec<i16>) -> RequiredPrivileges {
-    RequiredPrivileges {
-        rt_index: 0,
-        relid: table.oid,
-        relkind: table.kind,
-        check_as_user: 0,
-        perms: Perms::SELECT,
-        selected_columns,
-        modified_columns: Vec::new(),
-        extra_updated_columns: Vec::new(),
-    }
-}
-
-/// Whether today's table has a column of its past. A major upgrade renumbers the columns of system catalogs, which are
-/// never renamed.
-fn still_has_column(today: &Relation, attnum: i16, past: &Attribute) -> bool {
-    let column = usize::try_from(attnum - 1).ok().and_then(|index| today.desc.attrs.get(index));
-    column.is_some_and(|column| !column.dropped && (!is_built_in(today.oid) || column.name == past.name))
+/// Calls `visit` for the range table entries of a query and of all its subqueries, until it fails.
+fn try_each_entry(
+    query: &mut Query,
+    visit: &mut dyn FnMut(&mut RangeTblEntry) -> PgResult<()>,
+) -> PgResult<()> {
+    let mut result = Ok(());
+    visit::for_each_query(query, 0, &mut |level, _| {
+        if result.is_ok() {
+            result = level.rtable.iter_mut().try_for_each(&mut *visit);
+        }
+    });
+    result
 }

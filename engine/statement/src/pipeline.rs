@@ -222,6 +222,7 @@ impl StatementScope<'_> {
         if !options.is_from_server() {
             let env = self.locking_env(RelationLocking::All);
             info.inlined = inline_calls(&env, query)?;
+            self.apply_past_privileges(query)?;
             let security = env.apply_policies(query)?;
             info.has_policies = security.has_applied_policies;
             info.depends_on_user =

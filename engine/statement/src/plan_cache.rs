@@ -199,7 +199,9 @@ impl StatementScope<'_> {
         if self.tx.state.caches.planning.borrow().planner_cache.partitions.is_empty() {
             return Ok(());
         }
-        let query = analyze()?.query;
+        let mut query = analyze()?.query;
+        self.apply_past_privileges(&mut query)?;
+        self.check_past_tables(&mut query)?;
         let mut settings = self.tx.planner_settings();
         settings.max_prunable_partitions = MAX_GENERIC_PLAN_PARTITIONS;
         self.tx.with_planner(self, &settings, |context| redoubt_plan::plan(query, context)).map(drop)

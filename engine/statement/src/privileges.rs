@@ -50,8 +50,8 @@ impl Transaction<'_> {
             let wanted = Privileges(permission.perms.0);
             let changes = !wanted.intersection(WRITE_PRIVILEGES).is_empty();
             let role = match permission.check_as_user {
-                0 => self.session_info.user_oid(),
-                role => role,
+                role if role != 0 && catalog.past_privileges().is_none() => role,
+                _ => self.session_info.user_oid(),
             };
             let superuser = catalog.is_superuser(role)?;
             // Only superusers need this check; other roles lack the privilege anyway.
@@ -280,11 +280,7 @@ impl StatementScope<'_> {
     }
 }
 
-pub(crate) fn check_permission(
-    catalog: &CatalogView<'_>,
-    role: Oid,
-    permission: &RequiredPrivileges,
-) -> PgResult<()> {
+fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &RequiredPrivileges) -> PgResult<()> {
     let wanted = Privileges(permission.perms.0);
     if wanted.is_empty() {
         return Ok(());
@@ -314,14 +310,7 @@ pub(crate) fn check_permission(
     if allowed {
         return Ok(());
     }
-    let word = match relation.kind {
-        RelKind::Sequence => "sequence",
-        RelKind::View => "view",
-        RelKind::MatView => "materialized view",
-        RelKind::ForeignTable => "foreign table",
-        RelKind::Index | RelKind::PartitionedIndex => "index",
-        _ => "table",
-    };
+    let word = relation.kind.noun_in_denials();
     Err(permission_denied_error(format!("permission denied for {word} {}", relation.name)))
 }
 
@@ -397,7 +386,9 @@ pub(crate) fn filter_restricted_functions(
     called.dedup();
     let mut guarded = Vec::new();
     for function in called {
-        if catalog.proc_by_oid(function)?.is_some_and(|row| row.proacl.is_some()) {
+        if let Some(row) = catalog.proc_by_oid(function)?
+            && catalog.function_acl(&row)?.is_some()
+        {
             guarded.push(function);
         }
     }

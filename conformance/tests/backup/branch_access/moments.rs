@@ -1,12 +1,11 @@
 //! Tests whole sessions on a moment of the past.
 
 use super::Parent;
-use std::process::Command;
 
 #[test]
 fn a_superuser_connects_to_the_past_and_cannot_change_it() {
     let parent = Parent::start(&[]);
-    parent.run("CREATE TABLE t (id serial); INSERT INTO t VALUES (DEFAULT); CREATE USER auditor IN ROLE pg_read_past");
+    parent.run("CREATE TABLE t (id serial); INSERT INTO t VALUES (DEFAULT)");
     parent.run("CREATE EXTENSION dblink; CREATE USER former SUPERUSER");
     let time = parent.run("SELECT clock_timestamp()");
     let lsn = parent.run("SELECT pg_create_restore_point('then')");
@@ -18,9 +17,11 @@ fn a_superuser_connects_to_the_past_and_cannot_change_it() {
     }
     parent.expect(&then, "SHOW redoubt.as_of", &time);
     parent.expect(&format!("newcomer@{lsn}"), "SELECT current_user, id FROM t", "postgres|1");
-    for user in ["auditor", "former"] {
-        parent.expect_refusal(&format!("{user}@{lsn}"), "permission denied to connect to the past");
-    }
+    parent.expect_refusal(&format!("former@{lsn}"), "permission denied to read the past");
+    parent.expect_refusal(
+        &format!("postgres@{lsn} options=-credoubt.branch=b"),
+        "more than one branch or moment",
+    );
     parent.expect_refusal("'postgres@no time'", "invalid input syntax");
     parent.expect_refusal("'postgres@10 years ago'", "FATAL");
 
@@ -42,17 +43,6 @@ fn a_superuser_connects_to_the_past_and_cannot_change_it() {
         parent.expect_error(&then, sql, error);
     }
 
-    let mut dump = Command::new("pg_dump");
-    dump.args([
-        "-h",
-        "127.0.0.1",
-        "-p",
-        &parent.server.port.to_string(),
-        "-U",
-        &format!("postgres@{time}"),
-        "postgres",
-    ]);
-    let output = dump.output().expect("pg_dump runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert!(String::from_utf8_lossy(&output.stdout).contains("COPY public.t (id) FROM stdin;\n1\n"));
+    let dump = parent.dump(&format!("postgres@{time}"), &[]).expect("a dump");
+    assert!(dump.contains("COPY public.t (id) FROM stdin;\n1\n"), "{dump}");
 }

@@ -55,21 +55,7 @@ pub enum CheckedRow {
 /// Fails if a catalog lookup fails.
 pub fn policies_apply_to(catalog: &CatalogView<'_>, role: Oid, table: &Relation) -> PgResult<bool> {
     Ok(table.class.relrowsecurity
-        && row_security_restricts(catalog, role, table.owner, table.class.relforcerowsecurity)?)
-}
-
-/// Whether row security restricts a role on a table that has it enabled.
-///
-/// # Errors
-/// Fails if a catalog lookup fails.
-pub fn row_security_restricts(
-    catalog: &CatalogView<'_>,
-    role: Oid,
-    owner: Oid,
-    is_forced: bool,
-) -> PgResult<bool> {
-    Ok(!catalog.role_by_oid(role)?.is_some_and(|row| row.rolsuper || row.rolbypassrls)
-        && (is_forced || !catalog.has_privileges_of(role, owner)?))
+        && catalog.row_security_restricts(role, table.owner, table.class.relforcerowsecurity)?)
 }
 
 /// Applies row security policies to queries on behalf of one user.

@@ -12,7 +12,7 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// `pg_authid.oid` of `pg_database_owner`, whose one member is the owner of the session's database.
-const DATABASE_OWNER_ROLE: Oid = 6171;
+pub(super) const DATABASE_OWNER_ROLE: Oid = 6171;
 
 impl CatalogView<'_> {
     /// Returns the role with this OID.
@@ -20,7 +20,9 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn role_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgAuthid>>> {
-        self.cached_row(KeyRef::by_oid(LookupKind::RoleByOid, oid), index::AUTHID_OID, &[Datum::Oid(oid)])
+        let key = KeyRef::by_oid(LookupKind::RoleByOid, oid);
+        let stored = self.cached_row(key, index::AUTHID_OID, &[Datum::Oid(oid)])?;
+        Ok(self.past_privileges_of(oid).map(|today| today.role_row(stored.as_deref())).or(stored))
     }
 
     /// Returns the role with this name.
@@ -28,6 +30,12 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn role_by_name(&self, name: &str) -> PgResult<Option<Arc<PgAuthid>>> {
+        // The role of a session in the past may not have existed then.
+        if let Some(today) = self.past_privileges()
+            && let Some(own) = self.role_by_oid(today.role())?.filter(|row| *row.rolname == *name)
+        {
+            return Ok(Some(own));
+        }
         let oid = self.cached_oid(KeyRef::by_name(LookupKind::RoleByName, 0, name), |store| {
             let row: Option<PgAuthid> = probe_one(store, index::AUTHID_NAME, &[Datum::text(name)])?;
             Ok(row.map(|row| row.oid))
@@ -111,6 +119,9 @@ impl CatalogView<'_> {
     /// Returns the role and all roles reachable from it through memberships that have the given membership option.
     fn reachable_roles(&self, role: Oid, option: Option<MembershipOption>) -> PgResult<Vec<Oid>> {
         let mut roles = vec![role];
+        if let Some(today) = self.past_privileges_of(role) {
+            return Ok(if option == Some(MembershipOption::Set) { roles } else { today.roles().to_vec() });
+        }
         let (mut next, has_columns) = (0, Behavior::MembershipsByGrantor.is_enabled());
         let owner = self.database_by_oid(self.database())?.map_or(0, |row| row.datdba);
         while let Some(&member) = roles.get(next) {

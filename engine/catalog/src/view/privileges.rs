@@ -1,6 +1,6 @@
 //! Privilege checks: the privileges that a role has on an object, including inherited ones.
 
-use super::CatalogView;
+use super::{CatalogView, PastPrivileges};
 use crate::RelKind;
 use crate::acl::{Acl, AclObjectKind, Privileges};
 use crate::relation::Relation;
@@ -47,6 +47,15 @@ impl CatalogView<'_> {
         Ok(role == of || self.is_superuser(role)? || self.role_and_memberships(role, true)?.contains(&of))
     }
 
+    /// Whether row security restricts a role on a table that has it enabled.
+    ///
+    /// # Errors
+    /// Fails if a catalog page cannot be read.
+    pub fn row_security_restricts(&self, role: Oid, owner: Oid, is_forced: bool) -> PgResult<bool> {
+        Ok(!self.role_by_oid(role)?.is_some_and(|row| row.rolsuper || row.rolbypassrls)
+            && (is_forced || !self.has_privileges_of(role, owner)?))
+    }
+
     /// Whether a role may VACUUM, ANALYZE, REINDEX, CLUSTER and REFRESH a relation.
     ///
     /// # Errors
@@ -82,6 +91,9 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn is_granted_on_parameter(&self, role: Oid, name: &str, privilege: Privileges) -> PgResult<bool> {
         let Some(acl) = self.parameter_acl(name)?.and_then(|row| row.paracl) else { return Ok(false) };
+        if self.past_privileges_of(role).is_some() {
+            return Ok(false);
+        }
         let roles = self.role_and_memberships(role, true)?;
         Ok(acl.effective_privileges(|role| roles.contains(&role)).contains(privilege))
     }
@@ -106,6 +118,9 @@ impl CatalogView<'_> {
         owner: Oid,
         acl: Option<&Acl>,
     ) -> PgResult<Privileges> {
+        if self.past_privileges_of(role).is_some() {
+            return Ok(PastPrivileges::on_object(kind, acl));
+        }
         if self.is_superuser(role)? {
             return Ok(kind.all_privileges());
         }
@@ -139,6 +154,9 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn privileges_on_relation(&self, role: Oid, relation: &Relation) -> PgResult<Privileges> {
+        if let Some(today) = self.past_privileges_of(role) {
+            return today.on_relation(self, relation, None);
+        }
         let kind =
             if relation.kind == RelKind::Sequence { AclObjectKind::Sequence } else { AclObjectKind::Table };
         let acl = relation.class.relacl.as_ref();
@@ -174,6 +192,9 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn privileges_on_column(&self, role: Oid, relation: &Relation, attnum: i16) -> PgResult<Privileges> {
+        if let Some(today) = self.past_privileges_of(role) {
+            return today.on_relation(self, relation, Some(attnum));
+        }
         let system = if attnum < 0 { self.system_columns(relation.oid)? } else { Vec::new() };
         let column = usize::try_from(attnum - 1).ok().and_then(|at| relation.attributes.get(at));
         let column = column.or_else(|| system.iter().find(|row| row.attnum == attnum));

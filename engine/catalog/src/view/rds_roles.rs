@@ -115,6 +115,9 @@ impl CatalogView<'_> {
 
     /// Whether `role` has the privileges of the given RDS role.
     pub fn inherits_rds_role(&self, role: Oid, which: RdsRole) -> PgResult<bool> {
+        if self.past_privileges_of(role).is_some() {
+            return Ok(false);
+        }
         self.rds_role(which)?.map_or(Ok(false), |found| self.has_privileges_of(role, found))
     }
 
@@ -135,7 +138,11 @@ impl CatalogView<'_> {
     }
 
     /// Returns a function's ACL, extended with the EXECUTE privilege that members of `rds_superuser` have implicitly.
+    /// In a session that has [`super::PastPrivileges`], they decide instead.
     pub fn function_acl<'p>(&self, function: &'p PgProc) -> PgResult<Option<Cow<'p, Acl>>> {
+        if let Some(today) = self.past_privileges() {
+            return Ok(today.function_acl(function).map(Cow::Owned));
+        }
         let Some(mut acl) = function.proacl.as_ref().map(Cow::Borrowed) else { return Ok(None) };
         if function.is_rds_admin_function()
             && let Some(grantee) = self.rds_role(RdsRole::Superuser)?
@@ -197,8 +204,12 @@ impl CatalogView<'_> {
 impl PgProc {
     /// Whether members of `rds_superuser` may execute this function and grant that privilege to others.
     pub fn is_rds_admin_function(&self) -> bool {
+        self.is_native() && ADMIN_FUNCTION_SYMBOL_PREFIXES.iter().any(|start| self.prosrc.starts_with(start))
+    }
+
+    /// Whether the function's code is the server's own.
+    pub(super) fn is_native(&self) -> bool {
         const INTERNAL_AND_C_LANGUAGES: [Oid; 2] = [12, 13];
         INTERNAL_AND_C_LANGUAGES.contains(&self.prolang)
-            && ADMIN_FUNCTION_SYMBOL_PREFIXES.iter().any(|start| self.prosrc.starts_with(start))
     }
 }

@@ -18,7 +18,8 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn namespace_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgNamespace>>> {
         let key = KeyRef::by_oid(LookupKind::NamespaceByOid, oid);
-        self.cached_row(key, index::NAMESPACE_OID, &[Datum::Oid(oid)])
+        let stored = self.cached_row(key, index::NAMESPACE_OID, &[Datum::Oid(oid)])?;
+        Ok(self.past_privileges().zip(stored.as_deref()).map(|(today, row)| today.schema_row(row)).or(stored))
     }
 
     /// Returns the schema with this name.

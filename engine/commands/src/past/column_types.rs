@@ -77,7 +77,7 @@ pub(super) fn describe_columns(
             let message = format!("cannot read column \"{}\" as of {moment}", attribute.name);
             column.read_error =
                 Some(PgError::new(code::DATATYPE_MISMATCH, message).detail(difference).hint(format!(
-                    "Leave the column out, or connect to the past as a superuser: psql -U \"ROLE@{moment}\"."
+                    "Leave the column out, or connect to the past: psql -U \"ROLE@{moment}\"."
                 )));
             attribute = Attribute::new(attribute.name, types::TEXT);
         } else {

@@ -62,10 +62,9 @@ impl PastConnection {
         moment_us: i64,
         moment: &str,
     ) -> PgResult<Arc<PastConnection>> {
-        let Some(manager) = scope.session_info().shared.branch_manager.get() else {
-            return Err(PgError::unsupported("FOR SYSTEM_TIME AS OF on a branch or on a moment of the past")
-                .hint("Run the statement on the parent cluster."));
-        };
+        let manager = scope.session_info().shared.branch_manager.get();
+        let manager =
+            manager.ok_or_else(|| PgError::unsupported("FOR SYSTEM_TIME AS OF on this kind of server"))?;
         let endpoint = redoubt_buffer::run_blocking(|| {
             manager.connect_past(&BranchPoint::Time(moment_us), &interrupts::check)
         })?;

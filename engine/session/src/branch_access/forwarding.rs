@@ -1,6 +1,7 @@
 //! The parent's side of a login to a branch or a moment, after the client has authenticated.
 
 use super::destination::{Destination, parse_moment};
+use super::past_login::PastLogin;
 use super::private_login::ForwardedLogin;
 use super::roles::ParentRoles;
 use crate::CancelSecret;
@@ -37,7 +38,7 @@ impl ForwardedSession {
         destination: &Destination,
         has_long_secret: bool,
     ) -> PgResult<(Self, Vec<u8>)> {
-        let (user, _) = Session::requested_user_and_database(&start);
+        let (user, database) = Session::requested_user_and_database(&start);
         let role = read_shared_catalogs(instance, |catalog| role_for_login(catalog, &user, false))?;
         let manager = branch_manager(instance)?;
         let interrupts = Arc::new(Interrupts::default());
@@ -50,6 +51,10 @@ impl ForwardedSession {
         }
         show_in_activity(&registration, &start, role.oid, destination);
         let check = || interrupts.check();
+        // This comes first, so that nobody else can make the server open a moment.
+        let needs_privileges = matches!(destination, Destination::Moment(_)) && !role.rolsuper;
+        let read_privileges = || run_blocking(|| PastLogin::read(instance, &role, &database, &check));
+        let past_login = needs_privileges.then(read_privileges).transpose()?;
         let (endpoint, roles, moment) = match destination {
             Destination::Branch(name) => {
                 let endpoint = run_blocking(|| {
@@ -61,14 +66,6 @@ impl ForwardedSession {
                 });
                 (endpoint.map_err(as_login_error)?, Some(ParentRoles::read(instance)?), None)
             }
-            Destination::Moment(_) if !role.rolsuper => {
-                return Err(PgError::new(
-                    code::INSUFFICIENT_PRIVILEGE,
-                    "permission denied to connect to the past",
-                )
-                .detail("Only roles with the SUPERUSER attribute may connect to the past.")
-                .hint("Members of pg_read_past can read it with FOR SYSTEM_TIME AS OF."));
-            }
             Destination::Moment(text) => {
                 let point = parse_moment(text, &instance.settings())?;
                 (run_blocking(|| manager.connect_past(&point, &check))?, None, Some(text.clone()))
@@ -78,6 +75,7 @@ impl ForwardedSession {
             role: role.oid,
             roles,
             moment,
+            past_login,
             cancel_key: (registration.process_id, registration.secret),
             parameters: start.parameters,
             client_address: start.client_address,

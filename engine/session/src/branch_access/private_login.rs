@@ -1,5 +1,6 @@
 //! Starts the sessions of a branch or a moment. Its process authenticates nobody: only its parent can reach its socket.
 
+use super::past_login::PastLogin;
 use super::roles::ParentRoles;
 use crate::CancelSecret;
 use crate::instance::Instance;
@@ -33,6 +34,8 @@ pub(super) struct ForwardedLogin {
     pub roles: Option<ParentRoles>,
     /// The moment as the client wrote it, for a session in the past.
     pub moment: Option<String>,
+    /// Today's privileges, for a session in the past of a role that is not a superuser.
+    pub past_login: Option<PastLogin>,
     pub cancel_key: (i32, CancelSecret),
     pub parameters: Vec<(String, String)>,
     pub client_address: Option<(IpAddr, u16)>,
@@ -58,25 +61,26 @@ impl Session {
             ..SessionStart::default()
         };
         let (_, database) = Session::requested_user_and_database(&start);
-        let role = match (BranchMode::current(), login.roles) {
-            (Some(BranchMode::Branch { .. }), Some(roles)) => {
+        let (role, identity) = match (BranchMode::current(), login.roles, login.past_login) {
+            (Some(BranchMode::Branch { .. }), Some(roles), None) => {
                 redoubt_buffer::run_blocking(|| roles.apply(instance, &database))?;
-                login.role
+                (login.role, identity_parameters(instance, login.role, &database)?)
+            }
+            (Some(BranchMode::Moment), None, Some(mut past_login)) => {
+                let identity = past_login.identity_parameters(instance, &database)?;
+                (start.past_login, start.bypasses_login_checks) = (Some(past_login), true);
+                (login.role, identity)
             }
             // A moment's roles stay as they were. Today's superuser may not have been one then.
-            (Some(BranchMode::Moment), None) => {
+            (Some(BranchMode::Moment), None, None) => {
                 let then = read_shared_catalogs(instance, |catalog| catalog.role_by_oid(login.role))?;
-                then.filter(|row| row.rolsuper && row.rolcanlogin).map_or_else(
-                    || {
-                        start.bypasses_login_checks = true;
-                        BOOTSTRAP_SUPERUSER
-                    },
-                    |row| row.oid,
-                )
+                start.bypasses_login_checks = !then.is_some_and(|row| row.rolsuper && row.rolcanlogin);
+                let role = if start.bypasses_login_checks { BOOTSTRAP_SUPERUSER } else { login.role };
+                (role, identity_parameters(instance, role, &database)?)
             }
             _ => return Err(invalid()),
         };
-        start.parameters.extend(identity_parameters(instance, role, &database)?);
+        start.parameters.extend(identity);
         let mut session = Session::start_client_or_worker(instance, start, false, Some(login.cancel_key))?;
         if session.info.login_oid != role {
             return Err(PgError::new(

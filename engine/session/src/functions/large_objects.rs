@@ -93,6 +93,9 @@ impl OpenLargeObject {
         if mode & (INV_READ | INV_WRITE) == 0 {
             return Err(invalid_parameter_error(format!("invalid flags for opening a large object: {mode}")));
         }
+        if env.catalog.past_privileges().is_some() {
+            return Err(PgError::unsupported("reading a large object in the past without being a superuser"));
+        }
         let writes = mode & INV_WRITE != 0;
         let snapshot = (!writes).then(|| env.scope.snapshot.clone());
         let object = OpenLargeObject {

@@ -114,6 +114,9 @@ fn held_privileges(
     owner: Oid,
     acl: Option<&Acl>,
 ) -> PgResult<(Privileges, Privileges)> {
+    if env.catalog.past_privileges_of(role).is_some() {
+        return Ok((env.catalog.privileges_on_object(role, kind, owner, acl)?, Privileges::NONE));
+    }
     if role != 0 && env.catalog.has_privileges_of(role, owner)? {
         let own = env.catalog.privileges_on_object(role, kind, owner, acl)?;
         return Ok((own, kind.privileges_in_any_version()));
@@ -230,6 +233,9 @@ fn held_column_privileges(
     relation: &Relation,
     at: usize,
 ) -> PgResult<(Privileges, Privileges)> {
+    if let (Some(column), Some(_)) = (relation.attributes.get(at), env.catalog.past_privileges_of(role)) {
+        return Ok((env.catalog.privileges_on_column(role, relation, column.attnum)?, Privileges::NONE));
+    }
     let (table, table_options) = held_relation_privileges(env, role, relation)?;
     let Some(acl) = relation.attributes.get(at).and_then(|row| row.attacl.as_ref()) else {
         return Ok((table, table_options));

@@ -365,7 +365,7 @@ parameters! {
     FileCacheSize "redoubt.file_cache_size" ParameterKind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Redoubt", "Size of the local file cache for pages evicted from shared_buffers; -1 is a tenth of the free space, 0 is off.";
     CollationVersion "redoubt.collation_version" ParameterKind::Enum(&["auto", "glibc-2.28-r2", "glibc-2.26-r2", "glibc-2.28", "glibc-2.26", "icu4x-2.4"]), "auto", User, [], "Redoubt", "Sort order of text in new databases and collations; icu4x-2.4 is that of directories before format 7.";
     Format4Partitions "redoubt.format_4_partitions" ParameterKind::Bool, "off", Superuser, [NotInSample], "Redoubt", "Whether new hash-partitioned tables hash jsonb as directories before format 5 did; needed to restore their dumps.";
-    AsOf "redoubt.as_of" ParameterKind::Text, "", Internal, [NotInSample], "Redoubt", "The moment of the past that this session reads. A superuser can give it as an option of the connection.";
+    AsOf "redoubt.as_of" ParameterKind::Text, "", Internal, [NotInSample], "Redoubt", "The moment of the past that this session reads. A member of pg_read_past can give it as an option of the connection.";
     Branch "redoubt.branch" ParameterKind::Text, "", Internal, [NotInSample], "Redoubt", "The branch on which this session runs. A client can give it as an option of the connection.";
     InstanceName "redoubt.instance" ParameterKind::Text, "", Internal, [NotInSample], "Redoubt", "The name of this instance in a cluster with readers.";
     IoMethod "redoubt.io_method" ParameterKind::Enum(&["auto", "io_uring", "glommio", "portable"]), "auto", Postmaster, [], "Redoubt", "How storage nodes do disk I/O: io_uring, io_uring through glommio, blocking calls, or io_uring where the kernel allows it.";

@@ -29,7 +29,7 @@ pub fn body_to_inline(
         || row.prokind != 'f'
         || row.prosecdef
         || row.proconfig.is_some()
-        || row.proacl.is_some() && !call.returns_set
+        || !call.returns_set && env.catalog.function_acl(&row)?.is_some()
     {
         return Ok(None);
     }
