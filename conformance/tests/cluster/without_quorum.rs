@@ -1,7 +1,7 @@
 //! Tests what still works while no storage node runs: reserved sequence values, and commits that only change temporary
 //! tables.
 
-use crate::{Client, Cluster, PauseGuard};
+use crate::{Client, Cluster, PauseGuard, wait};
 
 const NEXTVAL_QUERY: &str = "SELECT nextval('s')";
 
@@ -52,6 +52,34 @@ fn a_promoted_reader_skips_reserved_sequence_values_even_after_a_rejected_nextva
     check_next_values(&mut client, 1..=10);
     cluster.kill("instance-1");
     check_next_values(&mut cluster.connect_writer(), 34..=34);
+}
+
+#[test]
+fn a_procedure_goes_past_its_commits_but_nobody_sees_them_before_they_are_durable() {
+    const LOOP_SQL: &str = "DO $$ BEGIN FOR i IN 1..10 LOOP
+        INSERT INTO t SELECT count(*) + 1, nextval('s') FROM t; COMMIT; END LOOP; END $$";
+    let cluster = Cluster::start(1, &["autovacuum=off"]);
+    let mut client =
+        cluster.connect_writer().with_setup_sql("CREATE TABLE t (n int, v int); CREATE SEQUENCE s");
+    let mut other = cluster.connect_writer();
+    // The first run loads the pages into memory.
+    client.run(LOOP_SQL);
+    other.assert_result("SELECT count(*), max(last_value) FROM t, s", "10|10");
+    let paused = pause_nodes(&cluster);
+    client.send_query(LOOP_SQL);
+    wait("the loop has ended", || other.run("SELECT last_value FROM s") == "20");
+    other.assert_result("SELECT count(*) FROM t", "10");
+    drop(paused);
+    assert_eq!(client.read_result(), Ok(String::new()));
+    client.assert_result("BEGIN; SELECT max(nextval('s')) FROM generate_series(1, 6)", "26");
+    other.assert_result("INSERT INTO t VALUES (21, nextval('s')) RETURNING v", "27");
+    cluster.wait_for_readers();
+    let mut reader = cluster.connect_reader();
+    wait("the reader has the row that is ahead", || reader.run("SELECT last_value FROM s") == "33");
+    cluster.kill("instance-1");
+    cluster
+        .connect_writer()
+        .assert_result("SELECT count(DISTINCT n), max(n), nextval('s') FROM t", "21|21|34");
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod pushdown;
 mod read_ahead;
 mod rewrite;
 mod scan;
+mod sequence;
 mod synthetic_rows;
 mod toast;
 mod update;
@@ -46,6 +47,7 @@ pub use pushdown::{Pushdown, PushdownCondition};
 pub use redoubt_txn::TableId;
 pub use rewrite::HeapRewrite;
 pub use scan::{Direction, HeapScan};
+pub use sequence::{SEQUENCE_ROW_TID, SequenceRow};
 pub use toast::ToastOptions;
 pub use update::{HeapUpdateResult, UpdateOptions};
 pub use vacuum::{VacuumOptions, VacuumStats};
@@ -99,6 +101,7 @@ pub struct Heap {
     /// table's own.
     toast_table: AtomicU32,
     changed_blocks: changes::ChangedBlocks,
+    unlogged_sequence_row: sequence::UnloggedSequenceRow,
 }
 
 impl Heap {
@@ -134,6 +137,7 @@ impl Heap {
             pruned_version_count: 0.into(),
             toast_table: 0.into(),
             changed_blocks: Default::default(),
+            unlogged_sequence_row: Default::default(),
         })
     }
 

@@ -58,8 +58,9 @@ pub use heap::partial::{DetoastedRow, MaybeToastedRow, MaybeToastedTuple, Stored
 pub use heap::{
     ChangeTracker, CopiedVersions, Direction, FetchBuf, Heap, HeapCheckOptions, HeapCorruption, HeapRewrite,
     HeapScan, HeapUpdateResult, InsertBuffer, InsertOptions, Liveness, Locker, MAX_TUPLE_BYTES, Pushdown,
-    PushdownCondition, RowLockQueueEntry, RowLockResult, RowVersionScan, RowWithVersions, TableId, TmResult,
-    ToastOptions, UpdateOptions, VacuumOptions, VacuumStats, VersionChange, VisibilityMapPin,
+    PushdownCondition, RowLockQueueEntry, RowLockResult, RowVersionScan, RowWithVersions, SEQUENCE_ROW_TID,
+    SequenceRow, TableId, TmResult, ToastOptions, UpdateOptions, VacuumOptions, VacuumStats, VersionChange,
+    VisibilityMapPin,
 };
 pub use nearest::{GraphBuilder, NearestSearch, VectorIndex};
 pub use page_stats::{ItemTotals, RelationPageStats, visit_blocks};

@@ -1,66 +1,19 @@
-//! A sequence's data row, and a session's cached state for the sequences that it has used.
+//! How a sequence's data row advances, and a session's cached state for the sequences that it has used.
 //!
 //! The row is the only one in its relation and is updated in place, outside any transaction; the update is logged as an
 //! ordinary redo record. As in PostgreSQL, only the response that ends the transaction waits for it to be durable
 //! (decision 16 in `docs/decisions`). The number of values reserved at once and the value of `log_cnt` are as in
 //! PostgreSQL's src/backend/commands/sequence.c.
 
-use redoubt_access::{Tid, TupleRef, form_tuple};
+use redoubt_access::SequenceRow;
 use redoubt_buffer::RelNode;
 use redoubt_catalog::rows::PgSequence;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
+use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
-use std::sync::LazyLock;
 
-/// The TID of a sequence's only row.
-pub const SEQUENCE_ROW_TID: Tid = Tid { block: 0, slot: 1 };
-/// An upper bound on the size of the encoded row.
-pub const MAX_ROW_BYTES: usize = 96;
 /// The number of values that PostgreSQL logs in advance (`SEQ_LOG_VALS`). `log_cnt` counts down from it.
 const VALUES_LOGGED_AHEAD: i64 = 32;
-
-static SEQUENCE_ROW_DESC: LazyLock<TupleDesc> = LazyLock::new(|| {
-    let column = |name: &str, type_oid| Attribute::new(name, type_oid);
-    TupleDesc::new(vec![
-        column("last_value", types::INT8),
-        column("log_cnt", types::INT8),
-        column("is_called", types::BOOL),
-    ])
-});
-
-/// The contents of a sequence's data row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SequenceRow {
-    /// The sequence's `last_value` column.
-    pub last_value: i64,
-    /// The sequence's `log_cnt` column, which in PostgreSQL counts the values left until the next WAL record.
-    pub log_cnt: i64,
-    /// Whether `last_value` has already been returned by `nextval`.
-    pub is_called: bool,
-}
-
-impl SequenceRow {
-    /// Returns the row of a sequence whose next value is `start`.
-    pub(crate) fn starting_at(start: i64) -> Self {
-        SequenceRow { last_value: start, log_cnt: 0, is_called: false }
-    }
-
-    /// Decodes the row from its stored tuple.
-    pub fn read(tuple: TupleRef<'_>) -> PgResult<Self> {
-        let mut values = tuple.values();
-        let (last, log, called) = (values.read()?, values.read()?, values.read()?);
-        Ok(SequenceRow { last_value: last.as_int8()?, log_cnt: log.as_int8()?, is_called: called.as_bool()? })
-    }
-
-    /// Encodes the row as a heap tuple.
-    pub fn to_tuple(self) -> PgResult<Vec<u8>> {
-        let values = [Datum::Int8(self.last_value), Datum::Int8(self.log_cnt), Datum::Bool(self.is_called)];
-        let mut bytes = Vec::with_capacity(MAX_ROW_BYTES);
-        form_tuple(&SEQUENCE_ROW_DESC, &values, &mut bytes)?;
-        Ok(bytes)
-    }
-}
 
 /// A range of values reserved from a sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +30,7 @@ pub struct ReservedValues {
 ///
 /// # Errors
 /// `2200H` if the sequence is exhausted.
+#[inline]
 pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<ReservedValues> {
     let mut next = row.last_value;
     let (mut first_value, mut last_value) = (next, next);
@@ -189,6 +143,7 @@ impl SessionSequences {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use redoubt_functions::types;
 
     fn make_pg_sequence(increment: i64, min: i64, max: i64, cache: i64, cycle: bool) -> PgSequence {
         PgSequence {
@@ -252,17 +207,5 @@ mod tests {
             2,
             "9223372036854775806-9223372036854775806/0, nextval: reached maximum value of sequence \"s\" (9223372036854775807)",
         );
-    }
-
-    #[test]
-    fn row_round_trips_through_its_encoding() {
-        for row in [
-            SequenceRow { last_value: i64::MIN, log_cnt: 0, is_called: false },
-            SequenceRow { last_value: i64::MAX, log_cnt: 32, is_called: true },
-        ] {
-            let bytes = row.to_tuple().unwrap();
-            assert!(bytes.len() <= MAX_ROW_BYTES);
-            assert_eq!(SequenceRow::read(TupleRef::new(&bytes).unwrap()).unwrap(), row);
-        }
     }
 }

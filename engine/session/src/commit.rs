@@ -79,6 +79,15 @@ enum SynchronousCommit {
     RemoteApply,
 }
 
+/// Where a transaction commits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CommitPlace {
+    /// At the end of a client's statement.
+    TopLevel,
+    /// In a procedure or a DO block, which then goes on.
+    InProcedure,
+}
+
 impl Session {
     /// Returns a handle to the LSN that must be durable before this session's output may be sent. The connection waits
     /// for that LSN before each write to the client.
@@ -94,7 +103,7 @@ impl Session {
             self.end_settings_level(u32::from(self.transaction_block.state() != BlockState::Idle), true);
             return Ok(None);
         }
-        let committed = self.end_transaction();
+        let committed = self.end_transaction(CommitPlace::TopLevel);
         self.txn = OnceCell::new();
         if committed.is_err() {
             self.transaction_block.reset();
@@ -103,27 +112,14 @@ impl Session {
     }
 
     /// Commits the transaction, but leaves the ended transaction in `self.txn`.
-    pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
-        let ready = self.finish_deferred_work().and_then(|()| {
-            let has_actions = !self.state.temporary_objects.on_commit_actions.borrow().is_empty();
-            if has_actions { ddl::run_on_commit_actions(self.tx()) } else { Ok(()) }
-        });
-        let ready = ready.and_then(|()| self.tx().check_statements_ended());
-        let ready = ready.and_then(|()| self.check_moment_is_unchanged());
-        let ready = ready.and_then(|()| self.record_origin_progress());
-        let ready = ready.and_then(|()| match self.foreign_connections.has_remote_transaction() {
-            true => self.tx().txn().wait_for_observed_commits(),
-            false => Ok(()),
-        });
-        let ready = ready.and_then(|()| self.stop_transaction_timer());
-        if let Err(error) =
-            ready.and_then(|()| self.check_notify_queue()).and_then(|()| self.foreign_connections.commit())
-        {
+    pub(crate) fn end_transaction(&self, place: CommitPlace) -> PgResult<Lsn> {
+        if let Err(error) = self.prepare_to_commit() {
             self.roll_back_transaction(0);
             return Err(error);
         }
         let level = u32::from(self.transaction_block.state() != BlockState::Idle);
         self.large_objects.take();
+        self.close_sequences(true);
         let frees_space =
             self.space_freeing_xid.take().is_some_and(|xid| self.info.backend.top_xid() == Some(xid));
         let _freeing = frees_space.then(redoubt_buffer::SpaceReclaimGuard::begin);
@@ -143,8 +139,17 @@ impl Session {
         let instance = self.has_notified().then(|| self.instance.clone());
         let order = instance.as_ref().map(|instance| instance.notifications.lock_commit_order());
         let admitted = if order.is_some() { self.instance.check_accepts_notifications() } else { Ok(()) };
-        match admitted.and_then(|()| self.tx().txn().commit()) {
+        let goes_on = place == CommitPlace::InProcedure
+            && has_written
+            && synchronous != SynchronousCommit::RemoteApply
+            && self.has_client
+            && !changed_catalogs;
+        let txn = self.tx().txn();
+        match admitted.and_then(|()| if goes_on { txn.commit_and_go_on() } else { txn.commit() }) {
             Ok(lsn) => {
+                if goes_on {
+                    self.instance.request_flush(lsn);
+                }
                 match synchronous {
                     SynchronousCommit::Off if has_written => self.instance.asynchronous_commits.record(lsn),
                     SynchronousCommit::Off => {}
@@ -181,6 +186,23 @@ impl Session {
                 Err(error)
             }
         }
+    }
+
+    /// Does the work before a commit that may still fail.
+    fn prepare_to_commit(&self) -> PgResult<()> {
+        self.finish_deferred_work()?;
+        if !self.state.temporary_objects.on_commit_actions.borrow().is_empty() {
+            ddl::run_on_commit_actions(self.tx())?;
+        }
+        self.tx().check_statements_ended()?;
+        self.check_moment_is_unchanged()?;
+        self.record_origin_progress()?;
+        if self.foreign_connections.has_remote_transaction() {
+            self.tx().txn().wait_for_observed_commits()?;
+        }
+        self.stop_transaction_timer()?;
+        self.check_notify_queue()?;
+        self.foreign_connections.commit()
     }
 
     /// Applies write throttling at the end of a transaction. After a read-only transaction or a rollback the wait is

@@ -53,6 +53,8 @@ impl Session {
 
     /// Like [`Session::emit_notice`], for a report whose position refers to `statement`.
     pub(crate) fn emit_notice_for_statement(&self, report: &PgError, statement: &str) {
+        // A procedure's report may say that it has committed. If the wait fails, so does the statement's response.
+        let _fenced = self.txn.get().map(redoubt_txn::Txn::wait_for_passed_commit);
         self.log(report, statement);
         let Some(outlet) = self.notices.sink.get() else { return };
         let least = match &*self.settings.text(Parameter::ClientMinMessages) {

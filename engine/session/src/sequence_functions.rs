@@ -2,12 +2,12 @@
 
 use crate::functions::session_functions;
 use crate::session::Session;
-use redoubt_access::FetchBuf;
 use redoubt_access::sequence_list::ListedSequence;
+use redoubt_access::{Heap, SequenceRow};
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::rows::PgSequence;
-use redoubt_catalog::{RelKind, Relation};
-use redoubt_commands::sequence::{MAX_ROW_BYTES, SEQUENCE_ROW_TID, SequenceRow, reserve_values};
+use redoubt_catalog::{CatalogState, RelKind, Relation};
+use redoubt_commands::sequence::{ReservedValues, reserve_values};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, CallContext, Datum, Oid, RecordValue, ScalarFn, TupleDesc, types};
 use redoubt_statement::env::StatementEnv;
@@ -16,6 +16,7 @@ use redoubt_statement::open::LockedRelation;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{LockMode, log_current_timestamp_record, log_timestamp_record_unless_recent};
 use redoubt_version::Behavior;
+use rustc_hash::FxHashMap;
 use std::sync::{Arc, LazyLock};
 
 /// The sequence functions, by C symbol.
@@ -30,42 +31,122 @@ pub(crate) const BUILTINS: &[(&str, ScalarFn)] = session_functions! {
     "pg_sequence_parameters": pg_sequence_parameters;
 };
 
+/// After this many records for one sequence, a transaction's further records cover several values each. That costs one
+/// more record at its end.
+const RECORDS_BEFORE_LOGGING_AHEAD: u8 = 4;
+
+/// The sequences that `nextval` has locked, and opened, since the last transaction ended or subtransaction aborted.
+#[derive(Default)]
+pub(crate) struct OpenSequences(FxHashMap<Oid, OpenSequence>);
+
+struct OpenSequence {
+    relation: LockedRelation,
+    heap: Arc<Heap>,
+    /// The state of the catalogs in which `relation` was read.
+    catalog_state: Option<CatalogState>,
+    /// The user who was last found to have the privileges for `nextval`, and the state of the catalogs at that check.
+    permitted: Option<(Oid, CatalogState)>,
+    record_count: u8,
+}
+
+impl OpenSequence {
+    fn close(self, session: &Session, may_wait: bool) {
+        if self.record_count > RECORDS_BEFORE_LOGGING_AHEAD
+            && let Some(lsn) = self.heap.log_current_sequence_row(may_wait)
+        {
+            session.info.backend.record_nontransactional_change(lsn);
+        }
+    }
+
+    fn reserve_values(&mut self, session: &Session, env: &StatementEnv<'_>) -> PgResult<ReservedValues> {
+        let definition = sequence_definition(&self.relation)?;
+        let mut taken = None;
+        let mut reserve = |row| Ok(taken.insert(reserve_values(row, definition, &self.relation.name)?).row);
+        match self.heap.advance_sequence_unlogged(definition.seqincrement, |row| reserve(row).ok()) {
+            Some(lsn) => env.session_info.backend.record_nontransactional_change(lsn),
+            None => {
+                self.record_count = self.record_count.saturating_add(1);
+                let kind = match self.record_count > RECORDS_BEFORE_LOGGING_AHEAD {
+                    true => SequenceUpdate::AdvanceAndLogAhead,
+                    false => SequenceUpdate::Advance,
+                };
+                update_sequence_row(session, env, (&self.relation, &self.heap), kind, reserve)?;
+            }
+        }
+        Ok(taken.expect("a change of the row says what it took"))
+    }
+}
+
+impl Session {
+    /// Gives back the values that were logged ahead and are not used. Must be called before locks are released.
+    #[inline]
+    pub(crate) fn close_sequences(&self, may_wait: bool) {
+        let open = &mut self.open_sequences.borrow_mut().0;
+        if !open.is_empty() {
+            open.drain().for_each(|(_, sequence)| sequence.close(self, may_wait));
+        }
+    }
+}
+
 fn nextval(
     session: &Session,
     env: &StatementEnv<'_>,
     _: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    let sequence = open_sequence(env, args[0].as_oid()?)?;
+    let oid = args[0].as_oid()?;
     // For an identity column's sequence, the call has a second argument that SQL cannot supply, and no privilege is
     // needed.
-    if args.len() == 1 {
+    let needs_privilege = args.len() == 1;
+    let user = env.catalog.state().map(|state| (env.session_info.user_oid(), state));
+    let all = &mut session.open_sequences.borrow_mut().0;
+    let is_current = |open: &&mut OpenSequence| {
+        open.catalog_state.is_some()
+            && open.catalog_state == env.scope.catalog().state()
+            && (!needs_privilege || user.is_some() && open.permitted == user)
+    };
+    let open = match all.get_mut(&oid).filter(is_current) {
+        Some(open) => {
+            check_not_read_only(env, &open.relation, "nextval()")?;
+            open
+        }
+        None => {
+            let mut open = open_for_nextval(env, oid, needs_privilege)?;
+            open.permitted = user.filter(|_| needs_privilege);
+            match all.remove(&oid) {
+                Some(old) if Arc::ptr_eq(&old.heap, &open.heap) => open.record_count = old.record_count,
+                // The old storage is used again if the change of the sequence is rolled back.
+                Some(old) => old.close(session, true),
+                None => {}
+            }
+            all.entry(oid).or_insert(open)
+        }
+    };
+    let mut used = session.sequences.borrow_mut();
+    let known = used.cached_state_mut(oid, open.relation.node);
+    if known.last_used_value != known.last_reserved_value {
+        known.last_used_value += known.increment;
+    } else {
+        let taken = open.reserve_values(session, env)?;
+        known.last_used_value = taken.first_value;
+        known.last_reserved_value = taken.last_value;
+        known.increment = sequence_definition(&open.relation)?.seqincrement;
+    }
+    let value = known.last_used_value;
+    known.current_value = Some(value);
+    used.last_used_sequence = Some(oid);
+    Ok(Datum::Int8(value))
+}
+
+fn open_for_nextval(env: &StatementEnv<'_>, oid: Oid, needs_privilege: bool) -> PgResult<OpenSequence> {
+    let sequence = open_sequence(env, oid)?;
+    if needs_privilege {
         check_privileges(env, &sequence, Privileges::USAGE.union(Privileges::UPDATE))?;
     }
     check_not_read_only(env, &sequence, "nextval()")?;
-    let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
-    let definition = sequence_definition(&sequence)?;
-    let mut used = session.sequences.borrow_mut();
-    let known = used.cached_state_mut(sequence.oid, sequence.node);
-    let value = if known.last_used_value != known.last_reserved_value {
-        known.last_used_value += known.increment;
-        known.last_used_value
-    } else {
-        let mut taken = None;
-        update_sequence_row(session, env, &sequence, SequenceUpdate::Advance, |row| {
-            let new = reserve_values(row, definition, &sequence.name)?;
-            taken = Some(new);
-            Ok(new.row)
-        })?;
-        let taken = taken.expect("a change of the row says what it took");
-        known.last_used_value = taken.first_value;
-        known.last_reserved_value = taken.last_value;
-        known.increment = definition.seqincrement;
-        taken.first_value
-    };
-    known.current_value = Some(value);
-    used.last_used_sequence = Some(sequence.oid);
-    Ok(Datum::Int8(value))
+    let relation = env.scope.open_relation(oid, LockMode::RowExclusive)?;
+    let (heap, catalog_state) = (open_heap_for_change(env, &relation)?, env.scope.catalog().state());
+    Ok(OpenSequence { relation, heap, catalog_state, permitted: None, record_count: 0 })
 }
 
 fn currval(
@@ -115,7 +196,8 @@ fn setval(session: &Session, env: &StatementEnv<'_>, _: &CallContext<'_>, args: 
             ),
         ));
     }
-    update_sequence_row(session, env, &sequence, SequenceUpdate::Set, |_| {
+    let heap = open_heap_for_change(env, &sequence)?;
+    update_sequence_row(session, env, (&sequence, &heap), SequenceUpdate::Set, |_| {
         Ok(SequenceRow { last_value: value, log_cnt: 0, is_called })
     })?;
     if is_called {
@@ -242,7 +324,14 @@ fn check_not_read_only(env: &StatementEnv<'_>, sequence: &Relation, what: &str) 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SequenceUpdate {
     Advance,
+    /// Like `Advance`, but the record also covers the next values.
+    AdvanceAndLogAhead,
     Set,
+}
+
+fn open_heap_for_change(env: &StatementEnv<'_>, sequence: &LockedRelation) -> PgResult<Arc<Heap>> {
+    env.scope.check_may_act_on_temp(sequence, "access")?;
+    env.scope.open_heap(sequence)
 }
 
 /// Updates the sequence's row in place. The update is immediately visible to all sessions, and is not rolled back with
@@ -250,14 +339,13 @@ enum SequenceUpdate {
 fn update_sequence_row(
     session: &Session,
     env: &StatementEnv<'_>,
-    sequence: &LockedRelation,
+    (sequence, heap): (&Relation, &Heap),
     kind: SequenceUpdate,
     make: impl FnOnce(SequenceRow) -> PgResult<SequenceRow>,
 ) -> PgResult<()> {
-    env.scope.check_may_act_on_temp(sequence, "access")?;
     session.instance.recover_sequences()?;
     session.txns().space().pool().throttle()?;
-    let (heap, logged_ahead) = (env.scope.open_heap(sequence)?, &session.instance.prelogged_sequences);
+    let prelogged = &session.instance.prelogged_sequences;
     let entry = ListedSequence {
         node: sequence.node,
         table: heap.table_id(),
@@ -265,22 +353,23 @@ fn update_sequence_row(
     };
     match kind {
         _ if sequence.persistence.is_temporary() => {}
-        SequenceUpdate::Advance => log_timestamp_record_unless_recent(session.txns().space())?,
+        SequenceUpdate::Advance | SequenceUpdate::AdvanceAndLogAhead => {
+            log_timestamp_record_unless_recent(session.txns().space())?
+        }
         SequenceUpdate::Set => log_current_timestamp_record(session.txns().space())?,
     }
     let mut reservation = None;
-    let changed = heap.modify_in_place(SEQUENCE_ROW_TID, MAX_ROW_BYTES, |old| {
-        let old = SequenceRow::read(old)?;
+    let ahead_by_increment = (kind == SequenceUpdate::AdvanceAndLogAhead).then_some(entry.increment);
+    let mut lsn = heap.change_sequence_row(ahead_by_increment, |old| {
         let new = make(old)?;
         reservation =
-            logged_ahead.reservation_for_change(entry, (kind == SequenceUpdate::Advance).then_some(old), new);
-        new.to_tuple().map(Some)
+            prelogged.reservation_for_change(entry, (kind != SequenceUpdate::Set).then_some(old), new);
+        Ok(new)
     })?;
-    let mut lsn = changed.expect("the row is always written");
     match reservation {
         _ if sequence.persistence.is_temporary() => return Ok(()),
-        Some(number) => lsn = logged_ahead.required_durable_lsn(entry.node, number, lsn),
-        None if kind == SequenceUpdate::Advance => {
+        Some(number) => lsn = prelogged.required_durable_lsn(entry.node, number, lsn),
+        None if kind != SequenceUpdate::Set => {
             session.sequence_wait_tracker.borrow_mut().last_used_sequence =
                 Some((entry, env.session_info.backend.local_xid()))
         }
@@ -291,12 +380,8 @@ fn update_sequence_row(
 }
 
 fn read_row(env: &StatementEnv<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
-    let mut found = FetchBuf::default();
-    if !env.scope.open_heap(sequence)?.fetch_ignoring_visibility(SEQUENCE_ROW_TID, &mut found)? {
-        let message = format!("sequence \"{}\" has no row", sequence.name);
-        return Err(PgError::data_corrupted(message));
-    }
-    SequenceRow::read(found.tuple())
+    let row = env.scope.open_heap(sequence)?.read_sequence_row()?;
+    row.ok_or_else(|| PgError::data_corrupted(format!("sequence \"{}\" has no row", sequence.name)))
 }
 
 fn not_yet_defined_error(message: String) -> PgError {

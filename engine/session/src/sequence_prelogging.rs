@@ -1,15 +1,14 @@
 //! Pre-logs sequence values, that is, reserves them in the log in advance, so that a transaction that only calls
 //! `nextval` rarely waits for the log (decision 16).
 //!
-//! Every `nextval` changes the sequence's row. If the sequence is in the volume's list of pre-logged sequences, the row
+//! A `nextval` usually changes the sequence's row. If the sequence is in the volume's list of pre-logged sequences, the row
 //! also reserves the next `log_cnt` values, which the next writer skips. A response to the client then waits only for
 //! the first log record of the reservation that its value belongs to.
 
 use parking_lot::Mutex;
 use redoubt_access::sequence_list::{self, ListedSequence, MAX_ENTRIES};
-use redoubt_access::{Engine, TableId};
+use redoubt_access::{Engine, SequenceRow, TableId};
 use redoubt_buffer::{RelKey, RelNode, Space, SpaceReclaimGuard};
-use redoubt_commands::sequence::{MAX_ROW_BYTES, SEQUENCE_ROW_TID, SequenceRow};
 use redoubt_error::PgResult;
 use redoubt_page::Lsn;
 use rustc_hash::FxHashMap;
@@ -140,11 +139,7 @@ impl PreloggedSequences {
     ) -> Option<u64> {
         let SequenceReservations { last_reservation_id, by_sequence } = &mut *self.reservations.lock();
         let reservation = by_sequence.get_mut(&sequence.node)?;
-        let covers = |old: SequenceRow| {
-            new.log_cnt < old.log_cnt
-                && last_reserved_value(sequence, old) == last_reserved_value(sequence, new)
-        };
-        if !taken_from.is_some_and(covers) {
+        if !taken_from.is_some_and(|old| old.has_reserved(new, sequence.increment)) {
             *last_reservation_id += 1;
             (reservation.id, reservation.lsn) = (*last_reservation_id, None);
         }
@@ -182,24 +177,10 @@ impl crate::Instance {
     }
 }
 
-/// Returns the last value that a sequence's row has reserved. Multiplying `log_cnt` by the increment may overflow, but
-/// the final sum is correct, because `log_cnt` includes no value beyond the sequence's bounds.
-fn last_reserved_value(sequence: ListedSequence, row: SequenceRow) -> i64 {
-    row.last_value.wrapping_add(row.log_cnt.wrapping_mul(sequence.increment))
-}
-
 fn skip_reserved_values(sequence: ListedSequence, engine: &Engine) -> PgResult<()> {
     if engine.space().relation(RelKey::main(sequence.node))?.is_some() {
-        engine.heap(sequence.node, sequence.table)?.modify_in_place(
-            SEQUENCE_ROW_TID,
-            MAX_ROW_BYTES,
-            |old| {
-                let row = SequenceRow::read(old)?;
-                SequenceRow { last_value: last_reserved_value(sequence, row), log_cnt: 0, ..row }
-                    .to_tuple()
-                    .map(Some)
-            },
-        )?;
+        let heap = engine.heap(sequence.node, sequence.table)?;
+        heap.change_sequence_row(None, |row| Ok(row.after_reserved_values(sequence.increment)))?;
     }
     Ok(())
 }

@@ -109,6 +109,7 @@ pub struct Session {
     pub(crate) planning_interval: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::NoticeDelivery,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::SessionSequences>,
+    pub(crate) open_sequences: RefCell<crate::sequence_functions::OpenSequences>,
     pub(crate) sequence_wait_tracker: RefCell<crate::sequence_prelogging::SequenceWaitTracker>,
     pub(crate) unflushed_temp_commit_count: Cell<u8>,
     /// The full query text, if it is longer than the truncated copy in the activity row.
@@ -233,6 +234,7 @@ impl Session {
             planning_interval: Cell::default(),
             notices: crate::notices::NoticeDelivery::with_startup_notices(warnings),
             sequences: RefCell::default(),
+            open_sequences: RefCell::default(),
             sequence_wait_tracker: RefCell::default(),
             unflushed_temp_commit_count: Cell::default(),
             large_objects: RefCell::default(),
@@ -514,6 +516,7 @@ impl Drop for Session {
         self.cursors.get_mut().clear();
         self.log_temporary_files();
         self.report_session_end();
+        self.close_sequences(false);
         if let Some(txn) = self.txn.take() {
             txn.abort();
             self.catalog.on_transaction_end();

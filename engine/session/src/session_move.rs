@@ -230,6 +230,7 @@ impl Session {
             portal_formats: _,
             notify_actions: _,
             large_objects: _,
+            open_sequences: _,
             space_freeing_xid: _,
             planning_interval: _,
             full_query_text: _,

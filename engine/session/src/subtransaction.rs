@@ -1,6 +1,7 @@
 //! Subtransactions, for savepoints and for the exception blocks of procedural languages, and commits and rollbacks
 //! inside procedures.
 
+use crate::commit::CommitPlace;
 use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_statement::host::TransactionControl;
@@ -30,6 +31,7 @@ impl Session {
         self.large_objects.take();
         self.state.triggers.deferred_events.take();
         self.notify_actions.borrow_mut().clear();
+        self.close_sequences(false);
         if let Some(txn) = self.txn.get().filter(|txn| txn.is_active()) {
             self.info.shared.metrics.count_rollback();
             redoubt_buffer::UsageCounter::Rollbacks.record(1);
@@ -68,6 +70,7 @@ impl TransactionControl for Session {
 
     fn abort_subtransaction(&self) {
         let level = self.tx().subtransaction_depth();
+        self.close_sequences(false);
         self.tx().txn().abort_sub();
         self.foreign_connections.end_subtransaction_level(level, false);
         self.tx().publish_changes(level, false);
@@ -88,7 +91,7 @@ impl TransactionControl for Session {
         let chained = chain.then(|| self.current_modes());
         self.portals.clear();
         let ended = match commit {
-            true => self.end_transaction().map(drop),
+            true => self.end_transaction(CommitPlace::InProcedure).map(drop),
             false => {
                 self.roll_back_transaction(0);
                 Ok(())

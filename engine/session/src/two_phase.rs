@@ -60,6 +60,7 @@ impl Session {
         }
         self.drop_cursors_from_depth(0);
         tx.check_statements_ended()?;
+        self.close_sequences(true);
         let info = PreparedInfo {
             xid: tx.txn().xid()?,
             gid: gid.to_owned(),

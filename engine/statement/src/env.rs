@@ -5,6 +5,7 @@ use crate::session_info::SessionInfo;
 use crate::settings::{Parameter, ParameterKind};
 use crate::transaction::Transaction;
 use redoubt_analyze::RowSecurity;
+use redoubt_analyze::properties::FunctionEffect;
 use redoubt_analyze::query::Query;
 use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgExtension;
@@ -77,6 +78,19 @@ impl StatementEnv<'_> {
             });
         }
         run(self)
+    }
+
+    /// Lets a procedure's last commit become durable before a function that could tell the difference, such as
+    /// `pg_current_wal_lsn`. That is any volatile function whose effect is unknown.
+    #[inline]
+    fn wait_for_passed_commit_before(&self, call: &CallContext<'_>) -> PgResult<()> {
+        let Some(txn) = self.tx.txn.get().filter(|txn| txn.has_passed_commit_in_flight()) else {
+            return Ok(());
+        };
+        let is_unaffected = self.scope.function_properties(call.function_oid)?.is_some_and(|function| {
+            !function.is_volatile() || function.effect == FunctionEffect::GeneratesNextValue
+        });
+        if is_unaffected { Ok(()) } else { txn.wait_for_passed_commit() }
     }
 
     /// Looks up an object that a value refers to, retrying with the latest catalogs if it is not found. The value may
@@ -342,6 +356,7 @@ impl Env for StatementEnv<'_> {
         context: &CallContext<'_>,
         args: &[Datum],
     ) -> PgResult<Datum> {
+        self.wait_for_passed_commit_before(context)?;
         match function.downcast_ref::<SessionFn>() {
             Some(function) => self.with_current_search_path(|env| function(env, context, args)),
             None => Err(PgError::internal("a function of another crate was called through the session")),
@@ -354,6 +369,7 @@ impl Env for StatementEnv<'_> {
         context: &CallContext<'_>,
         args: &[Datum],
     ) -> PgResult<Rows> {
+        self.wait_for_passed_commit_before(context)?;
         match function.downcast_ref::<SessionSetFn>() {
             Some(function) => self.with_current_search_path(|env| function(env, context, args)),
             None => Err(PgError::internal("a function of another crate was called through the session")),

@@ -4,8 +4,14 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use redoubt_buffer::Lsn;
+use redoubt_error::PgResult;
 
 use crate::backend::Backend;
+use crate::transaction::Txn;
+
+/// A procedure waits for one in this many of its commits. The row versions that the others replace cannot be pruned
+/// until then.
+const PASSED_COMMITS_PER_WAIT: u64 = 64;
 
 /// The LSNs of the possibly non-durable commits that a connection depends on. They determine which of its snapshots and
 /// responses must wait for durability.
@@ -18,6 +24,9 @@ pub(crate) struct CommitDependencies {
     /// command tag is not sent until that commit is durable. The exception is [`Backend::run_blind_write`], which
     /// restores this field's previous value after a successful change.
     row_commit_lsn: MonotonicLsn,
+    /// The last commit that the connection has gone past; see [`Txn::commit_and_go_on`].
+    passed_commit_lsn: MonotonicLsn,
+    passed_commit_count: AtomicU64,
 }
 
 #[derive(Default)]
@@ -103,5 +112,41 @@ impl Backend {
 
     pub(crate) fn record_own_commit(&self, lsn: Lsn) {
         self.dependencies.snapshot_barrier_lsn.raise_to(lsn);
+    }
+
+    fn record_passed_commit(&self, lsn: Lsn) {
+        self.dependencies.passed_commit_lsn.raise_to(lsn);
+        self.add_command_tag_dependency(lsn);
+        let count = self.dependencies.passed_commit_count.fetch_add(1, Ordering::Relaxed) + 1;
+        if count.is_multiple_of(PASSED_COMMITS_PER_WAIT) {
+            self.record_own_commit(lsn);
+        }
+    }
+}
+
+impl Txn {
+    /// Like [`Txn::commit`], for a procedure. Its next snapshots see the commit without waiting for it, as they see the
+    /// commits that it has encountered on rows. Everything that leaves the server still waits.
+    ///
+    /// # Errors
+    /// Same as [`Txn::commit`].
+    pub fn commit_and_go_on(&self) -> PgResult<Lsn> {
+        self.commit_and_record(Backend::record_passed_commit)
+    }
+
+    /// Whether a commit of [`Txn::commit_and_go_on`] is not durable yet.
+    #[inline]
+    pub fn has_passed_commit_in_flight(&self) -> bool {
+        let passed = self.backend().dependencies.passed_commit_lsn.get();
+        passed > Lsn::ZERO && passed > self.manager().space().pool().vdl()
+    }
+
+    /// Waits until the commits of [`Txn::commit_and_go_on`] are durable. Call this before anything whose result depends
+    /// on that.
+    ///
+    /// # Errors
+    /// Fails if this instance is fenced.
+    pub fn wait_for_passed_commit(&self) -> PgResult<()> {
+        self.manager().space().pool().wait_durable(self.backend().dependencies.passed_commit_lsn.get())
     }
 }

@@ -404,6 +404,16 @@ impl Txn {
         let (locks, is_relation) = (&self.txns.inner.locks, matches!(tag, LockTag::Relation { .. }));
         let outcome = match is_relation && (self.backend.is_rewriting_online() || locks.has_closed_gate()) {
             true => locks.acquire_during_online_rewrite(&self.backend, (tag, mode), life, wait)?,
+            // A session that sees this one wait for a lock expects to see its commits.
+            false if self.has_passed_commit_in_flight() => {
+                match locks.acquire(&self.backend, tag, mode, life, LockWait::NoWait)? {
+                    LockOutcome::NotAvailable => {
+                        self.wait_for_passed_commit()?;
+                        locks.acquire(&self.backend, tag, mode, life, wait)?
+                    }
+                    granted => granted,
+                }
+            }
             false => locks.acquire(&self.backend, tag, mode, life, wait)?,
         };
         if outcome == LockOutcome::Acquired && is_relation {
@@ -433,6 +443,7 @@ impl Txn {
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
     pub fn wait_for_xid(&self, xid: Xid) -> PgResult<()> {
+        self.wait_for_passed_commit()?;
         self.txns.wait_for_xid(&self.backend, xid)
     }
 
@@ -475,6 +486,11 @@ impl Txn {
     /// # Errors
     /// `40001`, or a failure to write the commit. The transaction has then aborted.
     pub fn commit(&self) -> PgResult<Lsn> {
+        self.commit_and_record(Backend::record_own_commit)
+    }
+
+    #[inline]
+    pub(crate) fn commit_and_record(&self, record: fn(&Backend, Lsn)) -> PgResult<Lsn> {
         while self.nesting_depth() > 1 {
             self.commit_sub();
         }
@@ -492,7 +508,7 @@ impl Txn {
             self.backend.temporary_commits.add(std::mem::take(lsn), inner.space.pool().vdl());
         }
         inner.finish_transaction(&self.backend, &xids, serial, committed.as_ref().ok().copied());
-        self.backend.record_own_commit(committed?);
+        record(&self.backend, committed?);
         Ok(self.backend.dependency_lsn().max(self.backend.nontransactional_change_lsn()))
     }
 

@@ -122,11 +122,11 @@ impl Heap {
             let page = pin.read();
             let Item::Tuple(tuple) = item(&page, tid.slot) else { return Ok(Ok(false)) };
             let sees = snapshot.is_visible(&tuple.mvcc_header(), &mut buf.visibility_cache)?;
-            if sees {
-                buf.fill(tuple);
-            }
-            Ok(self
-                .record_serializable_read(snapshot, [(tid.slot, tuple)], sees.then_some(tid))
+            let copied = if sees { self.copy_row(tuple, buf) } else { Ok(()) };
+            Ok(copied
+                .and_then(|()| {
+                    self.record_serializable_read(snapshot, [(tid.slot, tuple)], sees.then_some(tid))
+                })
                 .map(|()| sees))
         })??;
         if found {
@@ -330,8 +330,14 @@ impl Heap {
         let pin = self.pin(tid.block)?;
         let page = pin.read();
         let Item::Tuple(tuple) = item(&page, tid.slot) else { return Ok(false) };
+        self.copy_row(tuple, buf).map(|()| true)
+    }
+
+    /// Copies a row from a latched page, which may be a sequence's.
+    #[inline]
+    fn copy_row<Row>(&self, tuple: TupleRef<'_>, buf: &mut FetchBuf<Row>) -> PgResult<()> {
         buf.fill(tuple);
-        Ok(true)
+        self.unlogged_sequence_row.update_copied_row(&mut buf.bytes)
     }
 }
 

@@ -11,7 +11,7 @@ use crate::heap::page::tuple;
 use crate::tuple::{HEADER_BYTES, Tid, TupleRef};
 
 /// The length of the header prefix that an in-place update preserves. The column count after it comes from the new row.
-const PRESERVED_HEADER_BYTES: usize = HEADER_BYTES - 2;
+pub(super) const PRESERVED_HEADER_BYTES: usize = HEADER_BYTES - 2;
 
 impl Heap {
     /// Replaces a row's values with those of `row`, built by [`crate::form_tuple`]. Returns false without any change if

@@ -202,6 +202,7 @@ impl<'a> RowLockQueueEntry<'a> {
         if wait == LockWait::NoWait {
             return Ok(false);
         }
+        self.txn.wait_for_passed_commit()?;
         // A transaction that already holds a lock on the row and is upgrading it must not queue behind a transaction
         // that is waiting for it.
         if self.heap.txns.row_locks().strongest_mode_held_by(self.txn, self.heap.row_key(self.tid)).is_none()

@@ -278,7 +278,8 @@ impl HeapScan {
         self.load_block(block)?;
         self.visible_row_index = -1;
         let snapshot = &self.snapshot;
-        let mut is_settled = !(self.heap.is_temporary() && snapshot.may_see_temp_table_commits());
+        let mut is_settled = !(self.heap.is_temporary() && snapshot.may_see_temp_table_commits()
+            || self.heap.unlogged_sequence_row.is_set());
         for slot in 1..=self.page.slot_count() {
             if let Item::Tuple(tuple) = item(&self.page, slot) {
                 let stamps = tuple.mvcc_header();
@@ -344,7 +345,14 @@ impl HeapScan {
             .map_or(Ok(None), |window| window.take_page(&self.heap, block, self.end_block))?
         {
             Some(page) => self.page = page,
-            None => self.page.copy_from(&self.heap.pin_with_access(block, self.access_strategy)?.read()),
+            None => {
+                let pin = self.heap.pin_with_access(block, self.access_strategy)?;
+                let page = pin.read();
+                self.page.copy_from(&page);
+                if self.heap.unlogged_sequence_row.is_set() {
+                    self.heap.unlogged_sequence_row.update_copied_page(&mut self.page)?;
+                }
+            }
         }
         self.block = Some(block);
         self.visible_rows.clear();

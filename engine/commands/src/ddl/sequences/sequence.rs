@@ -3,8 +3,7 @@
 use super::sequence_options::{SequenceDefinition, apply_sequence_options};
 use crate::ddl::relation_creation_target;
 use crate::ddl::roles::owner::check_object_owner;
-use crate::sequence::{SEQUENCE_ROW_TID, SequenceRow};
-use redoubt_access::{FetchBuf, InsertOptions};
+use redoubt_access::{InsertOptions, SEQUENCE_ROW_TID, SequenceRow};
 use redoubt_analyze::{AnalyzeContext, Params, resolve_type_name};
 use redoubt_catalog::ddl::{Ddl, NewRelation, NewSequence, ObjectAddress};
 use redoubt_catalog::{RelKind, RelPersistence, Relation};
@@ -157,13 +156,8 @@ pub(crate) fn restart_sequence(scope: &StatementScope<'_>, sequence: &Relation) 
 
 fn read_sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
     scope.check_may_act_on_temp(sequence, "access")?;
-    let heap = scope.open_heap(sequence)?;
-    let mut found = FetchBuf::default();
-    if !heap.fetch_ignoring_visibility(SEQUENCE_ROW_TID, &mut found)? {
-        let message = format!("sequence \"{}\" has no row", sequence.name);
-        return Err(PgError::data_corrupted(message));
-    }
-    SequenceRow::read(found.tuple())
+    let row = scope.open_heap(sequence)?.read_sequence_row()?;
+    row.ok_or_else(|| PgError::data_corrupted(format!("sequence \"{}\" has no row", sequence.name)))
 }
 
 /// Implements OWNED BY: links the sequence to a column, or unlinks it for NONE.

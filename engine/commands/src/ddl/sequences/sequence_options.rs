@@ -1,7 +1,7 @@
 //! Computes a sequence's parameters from the options of CREATE and ALTER SEQUENCE (`init_params` in PostgreSQL's
 //! src/backend/commands/sequence.c).
 
-use crate::sequence::SequenceRow;
+use redoubt_access::SequenceRow;
 use redoubt_catalog::rows::PgSequence;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
