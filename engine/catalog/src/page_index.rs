@@ -92,19 +92,52 @@ pub(crate) fn insert_index_entries(
 ) -> PgResult<()> {
     for index in &catalog.indexes {
         let tree = open_index(store.engine(), store.session().database(), catalog, index)?;
-        let key = index_key(catalog, index, row)?;
-        if !index.unique {
-            tree.insert(&key, tid, &[])?;
-            continue;
-        }
-        match tree.insert_unique(store.txn(), heap, &key, tid, &[], UniqueCheckMode::Immediate)? {
-            IndexInsertResult::Done => {}
-            IndexInsertResult::Conflict(_) | IndexInsertResult::PossibleDuplicate => {
-                return Err(duplicate_key_error(catalog, index, row));
+        insert_entry(store, (catalog, heap), (index, &tree), row, tid)?;
+    }
+    Ok(())
+}
+
+/// Like [`insert_index_entries`], for several rows. Consecutive entries on one leaf share a redo record.
+pub(crate) fn insert_entries_of_rows(
+    store: &PageStore<'_>,
+    catalog: &'static SystemCatalog,
+    heap: &Heap,
+    rows: &[Vec<Datum>],
+    tids: &[Tid],
+) -> PgResult<()> {
+    for index in &catalog.indexes {
+        let tree = open_index(store.engine(), store.session().database(), catalog, index)?;
+        let keys = rows.iter().map(|row| index_key(catalog, index, row)).collect::<PgResult<Vec<_>>>()?;
+        let mut next = 0;
+        while next < rows.len() {
+            let entries = (next..rows.len()).map(|at| (&keys[at][..], tids[at], &[][..]));
+            let count = tree.insert_batch_on_leaf(entries, index.unique)?;
+            if count == 0 {
+                insert_entry(store, (catalog, heap), (index, &tree), &rows[next], tids[next])?;
             }
+            next += count.max(1);
         }
     }
     Ok(())
+}
+
+fn insert_entry(
+    store: &PageStore<'_>,
+    (catalog, heap): (&SystemCatalog, &Heap),
+    (index, tree): (&SystemIndex, &BTree),
+    row: &[Datum],
+    tid: Tid,
+) -> PgResult<()> {
+    let key = index_key(catalog, index, row)?;
+    if !index.unique {
+        return tree.insert(&key, tid, &[]);
+    }
+    match tree.insert_unique(store.txn(), heap, &key, tid, &[], UniqueCheckMode::Immediate)? {
+        IndexInsertResult::Done => Ok(()),
+        IndexInsertResult::Conflict(_) | IndexInsertResult::PossibleDuplicate => {
+            Err(duplicate_key_error(catalog, index, row))
+        }
+    }
 }
 
 /// Whether an update changes the key of any index of the catalog, and so needs new index entries.

@@ -1,9 +1,11 @@
 //! Transactional access to catalog rows stored in heaps and btrees.
 
+mod owning_tables;
+
 use crate::ddl::{ObjectAddress, class};
 use crate::invalidation::keys_of_row;
 use crate::relation::Index;
-use crate::rows::{PgAttrdef, PgClass, PgIndex, PgPolicy, PgRewrite, PgTrigger};
+use crate::rows::{PgClass, PgIndex};
 use crate::storage_numbers::{STORAGE_NUMBERS_PER_DATABASE, system_rel_node};
 use crate::store::{
     BreakingRowVisitor, CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore, check_modify_result,
@@ -174,43 +176,6 @@ impl<'a> PageStore<'a> {
             && class.is_some_and(|row| row.relfilenode == found.node.0))
     }
 
-    /// Returns the table that an object belongs to. Statements on that table rely on the object, but lock only the
-    /// table.
-    fn owning_table(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
-        let (view, key) = (self.view(), [Datum::Oid(object.object)]);
-        Ok(match object.class {
-            class::RELATION => match view.index_by_oid(object.object)? {
-                Some(index) => Some(index.table),
-                None => {
-                    let partition =
-                        view.relation_by_oid(object.object)?.filter(|table| table.class.relispartition);
-                    partition.and_then(|table| table.parents.first().copied())
-                }
-            },
-            class::CONSTRAINT => view.constraint_by_oid(object.object)?.map(|row| row.conrelid),
-            class::REWRITE => {
-                view.probe::<PgRewrite>(index::REWRITE_OID, &key)?.pop().map(|row| row.ev_class)
-            }
-            class::TRIGGER => view.probe::<PgTrigger>(index::TRIGGER_OID, &key)?.pop().map(|row| row.tgrelid),
-            class::POLICY => view.probe::<PgPolicy>(index::POLICY_OID, &key)?.pop().map(|row| row.polrelid),
-            class::ATTRDEF => view.probe::<PgAttrdef>(index::ATTRDEF_OID, &key)?.pop().map(|row| row.adrelid),
-            _ => None,
-        }
-        .filter(|table| *table != 0))
-    }
-
-    /// If `object` is a partition of `table`, returns the table's default partition, whose bound widens when `object`
-    /// is dropped.
-    fn sibling_default_partition(&self, object: ObjectAddress, table: Oid) -> PgResult<Option<Oid>> {
-        let view = self.view();
-        if object != ObjectAddress::relation(object.object) || view.index_by_oid(object.object)?.is_some() {
-            return Ok(None);
-        }
-        let default =
-            view.relation_by_oid(table)?.and_then(|table| Some(table.partition_key_row.as_ref()?.partdefid));
-        Ok(default.filter(|oid| *oid != 0))
-    }
-
     fn heap(&self, catalog: &SystemCatalog) -> PgResult<Arc<Heap>> {
         open_catalog(self.engine, self.session.database(), catalog)
     }
@@ -238,6 +203,14 @@ impl<'a> PageStore<'a> {
             self.record_write_in_journal(catalog, new, false);
         }
         Ok(())
+    }
+
+    fn record_insertion(&self, catalog: &SystemCatalog, row: &[Datum]) -> PgResult<()> {
+        self.record_write_in_journal(catalog, row, true);
+        if let Some(script) = &mut *self.session.extension_script().lock() {
+            script.record_inserted_row(catalog.oid, row);
+        }
+        self.invalidate_and_advance_command(catalog, &[row])
     }
 
     fn record_write_in_journal(&self, catalog: &SystemCatalog, row: &[Datum], is_new: bool) {
@@ -412,12 +385,17 @@ impl WriteStore for PageStore<'_> {
         let tid = heap.insert(self.txn, &mut tuple, InsertOptions::default())?;
         self.txn.backend().count_rows(heap.table_id(), |rows| rows.inserted += 1);
         page_index::insert_index_entries(self, catalog, &heap, row, tid)?;
-        self.record_write_in_journal(catalog, row, true);
-        if let Some(script) = &mut *self.session.extension_script().lock() {
-            script.record_inserted_row(catalog.oid, row);
-        }
-        self.invalidate_and_advance_command(catalog, &[row])?;
-        Ok(row_id(tid))
+        self.record_insertion(catalog, row).map(|()| row_id(tid))
+    }
+
+    fn insert_all(&self, catalog: &'static SystemCatalog, rows: &[Vec<Datum>]) -> PgResult<()> {
+        let (mut tuples, mut tids) = (vec![Vec::new(); rows.len()], Vec::new());
+        rows.iter().zip(&mut tuples).try_for_each(|(row, tuple)| form_tuple(&catalog.desc, row, tuple))?;
+        let heap = self.heap(catalog)?;
+        heap.multi_insert(self.txn, &mut tuples, InsertOptions::default(), &mut tids)?;
+        self.txn.backend().count_rows(heap.table_id(), |counts| counts.inserted += rows.len() as u64);
+        page_index::insert_entries_of_rows(self, catalog, &heap, rows, &tids)?;
+        rows.iter().try_for_each(|row| self.record_insertion(catalog, row))
     }
 
     fn update(

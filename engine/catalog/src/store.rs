@@ -76,6 +76,14 @@ pub trait WriteStore: Store {
     /// `23505` on a unique index violation. Also fails if a catalog page cannot be written.
     fn insert(&self, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<RowId>;
 
+    /// Inserts several rows, which a store may do with fewer redo records.
+    ///
+    /// # Errors
+    /// Same as [`WriteStore::insert`].
+    fn insert_all(&self, catalog: &'static SystemCatalog, rows: &[Vec<Datum>]) -> PgResult<()> {
+        rows.iter().try_for_each(|row| self.insert(catalog, row).map(drop))
+    }
+
     /// Replaces a row.
     ///
     /// # Errors

@@ -85,6 +85,12 @@ pub trait SessionInterface {
     /// Returns the transaction's scan counters.
     fn scan_counters(&self) -> crate::TransactionScans;
 
+    /// Whether a replication slot needs a table's changed rows.
+    ///
+    /// # Errors
+    /// Same as [`SessionInterface::log_change`].
+    fn is_in_change_log(&self, relid: Oid) -> PgResult<bool>;
+
     /// Passes a changed row to logical replication or, for a catalog row, to the caches.
     ///
     /// # Errors

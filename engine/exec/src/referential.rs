@@ -13,7 +13,7 @@ mod row_events;
 pub use deferred::DeferredEvents;
 pub(crate) use index_check::{exclusion_violation, unique_violation};
 pub(crate) use queue::EventQueue;
-pub(crate) use row_events::{RowChangeKind, record_row_change, record_row_move};
+pub(crate) use row_events::{RowChangeKind, logs_changed_rows, record_row_change, record_row_move};
 
 use crate::context::ExecContext;
 use crate::exec::Exec;

@@ -114,9 +114,9 @@ use ExpectedOutcome::{Blocks, FinishesWith};
 
 /// One step: the session, the statement, the expected outcome, and optionally a blocked session that the step releases,
 /// with that session's output.
-type Step = (usize, &'static str, ExpectedOutcome, Option<(usize, &'static str)>);
+type Step<'a> = (usize, &'a str, ExpectedOutcome, Option<(usize, &'static str)>);
 
-pub(crate) fn run_scenario(name: &str, server: &Server, setup: &str, steps: &[Step]) {
+pub(crate) fn run_scenario(name: &str, server: &Server, setup: &str, steps: &[Step<'_>]) {
     server.psql(setup);
     let count = steps.iter().map(|step| step.0).max().expect("there are steps") + 1;
     let mut sessions: Vec<Session> = (0..count).map(|_| Session::open(server)).collect();

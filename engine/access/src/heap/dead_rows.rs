@@ -7,13 +7,16 @@ use crate::tuple::Tid;
 const MIN_DEAD_ROWS_PER_RANGE: usize = 16;
 
 /// The sorted TIDs of dead rows. To speed up lookups, a directory records where each of a series of equal-sized block
-/// ranges starts in the list.
+/// ranges starts in the list. Rows that are close enough together also get a bitmap.
 pub(super) struct DeadRows<'a> {
     rows: &'a [Tid],
     first_block: u32,
     blocks_per_range: u32,
     /// The index in `rows` at which each block range starts, followed by the end of the last range.
     range_starts: Vec<usize>,
+    /// A bit for each slot of each block from `first_block` on. It is empty if it would be larger than `rows`.
+    bitmap: Vec<u64>,
+    slots_per_block: usize,
 }
 
 impl<'a> DeadRows<'a> {
@@ -27,11 +30,27 @@ impl<'a> DeadRows<'a> {
             at += on_block.len();
         }
         range_starts.push(at);
-        Self { rows, first_block, blocks_per_range, range_starts }
+        let slots_per_block = rows.iter().map(|row| usize::from(row.slot) + 1).max().unwrap_or(0);
+        let words = (((last_block - first_block) as usize + 1) * slots_per_block).div_ceil(64);
+        let mut bitmap = Vec::new();
+        if words <= rows.len() {
+            bitmap.resize(words, 0);
+            for row in rows {
+                let bit = (row.block - first_block) as usize * slots_per_block + usize::from(row.slot);
+                bitmap[bit / 64] |= 1 << (bit % 64);
+            }
+        }
+        Self { rows, first_block, blocks_per_range, range_starts, bitmap, slots_per_block }
     }
 
+    #[inline]
     pub(super) fn contains(&self, tid: Tid) -> bool {
         let Some(offset) = tid.block.checked_sub(self.first_block) else { return false };
+        if !self.bitmap.is_empty() {
+            let bit = offset as usize * self.slots_per_block + usize::from(tid.slot);
+            return usize::from(tid.slot) < self.slots_per_block
+                && self.bitmap.get(bit / 64).is_some_and(|word| word >> (bit % 64) & 1 == 1);
+        }
         let range = (offset / self.blocks_per_range) as usize;
         let Some(&[start, end, ..]) = self.range_starts.get(range..) else { return false };
         let word = |tid: &Tid| u64::from(tid.block) << 16 | u64::from(tid.slot);

@@ -1,5 +1,6 @@
 //! Deletes rows, and aborts speculative insertions.
 
+use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PatchTarget};
 use redoubt_txn::{LockWait, PredicateCheckTarget, RowAction, RowLockMode, Txn, Xid};
@@ -8,7 +9,12 @@ use crate::heap::Heap;
 use crate::heap::modify::{AttemptFailure, RowLockQueueEntry, TmResult, no_such_row_error, satisfies_update};
 use crate::heap::overflow::{StoredToastPointer, toast_pointers};
 use crate::heap::page::{mark_prunable, tuple};
-use crate::tuple::{Tid, XMAX_OFFSET, encode_xmax_fields, mask};
+use crate::tuple::{HEADER_BYTES, Tid, XMAX_OFFSET, encode_xmax_fields, mask};
+
+/// The mini-transaction space for deleting one row, with the changes to the page's hints and to the visibility map.
+const DELETION_MTR_BYTES: usize = 128;
+/// The space for each further row on that page: an operation that changes a part of its header.
+const XMAX_PATCH_BYTES: usize = HEADER_BYTES + 8;
 
 impl Heap {
     /// Deletes the row version at `tid`. `wait` controls whether to wait for transactions that are modifying it or have
@@ -79,8 +85,52 @@ impl Heap {
     ) -> Result<Vec<StoredToastPointer>, AttemptFailure> {
         self.throttle(txn)?;
         let target = self.pin_for_change(tid.block)?;
-        let mut mtr = self.pool().begin_mtr(2, 128)?;
+        let mut mtr = self.pool().begin_mtr(2, DELETION_MTR_BYTES)?;
         let page = target.latch(&mut mtr)?;
+        let references = self.mark_deleted(txn, (&mut mtr, page), tid, successor, xid)?;
+        target.record_change(self, &mut mtr, page);
+        mtr.commit();
+        Ok(references)
+    }
+
+    /// Deletes the first of `tids`, which are all in one block, in one mini-transaction, and returns how many. Stops
+    /// before a row for which [`Heap::delete`] would have to wait or would not succeed.
+    ///
+    /// # Errors
+    /// A serialization failure, or an error from the volume.
+    pub fn delete_uncontended_rows(&self, txn: &Txn, tids: &[Tid]) -> PgResult<usize> {
+        let Some(first) = tids.first() else { return Ok(0) };
+        let xid = self.xid_for_write(txn)?;
+        self.throttle(txn)?;
+        let target = self.pin_for_change(first.block)?;
+        let mut mtr = self.pool().begin_mtr(2, DELETION_MTR_BYTES + tids.len() * XMAX_PATCH_BYTES)?;
+        let Ok(page) = target.latch(&mut mtr) else { return Ok(0) };
+        let (mut count, mut references) = (0, Vec::new());
+        for &tid in tids.iter().take_while(|tid| tid.block == first.block) {
+            let Ok(own) = self.mark_deleted(txn, (&mut mtr, page), tid, Tid::INVALID, xid) else { break };
+            references.extend(own);
+            count += 1;
+        }
+        if count > 0 {
+            target.record_change(self, &mut mtr, page);
+        }
+        mtr.commit();
+        for &tid in &tids[..count] {
+            self.record_serializable_write(txn, PredicateCheckTarget::Row(self.row_key(tid)))?;
+        }
+        self.delete_toast_values(txn, &references).map(|()| count)
+    }
+
+    /// Sets the `xmax` of a version on a latched page, and returns its TOAST pointers. Changes nothing if it fails.
+    #[inline]
+    fn mark_deleted(
+        &self,
+        txn: &Txn,
+        (mtr, page): (&mut Mtr<'_>, LatchHandle),
+        tid: Tid,
+        successor: Tid,
+        xid: Xid,
+    ) -> Result<Vec<StoredToastPointer>, AttemptFailure> {
         let old = tuple(mtr.page(page), tid.slot).ok_or_else(|| no_such_row_error(tid))?;
         satisfies_update(txn, old, txn.command(), |_| false)?;
         let busy = self.txns.row_locks().conflicting_lockers(txn, self.row_key(tid), RowLockMode::Update);
@@ -93,9 +143,7 @@ impl Heap {
         let end = encode_xmax_fields(xid, command, successor, infomask);
         let slot = PatchTarget::Slot(tid.slot - 1);
         mtr.change(page, &Op::PatchBytes { target: slot, offset: XMAX_OFFSET, bytes: &end });
-        mark_prunable(&mut mtr, page, xid);
-        target.record_change(self, &mut mtr, page);
-        mtr.commit();
+        mark_prunable(mtr, page, xid);
         Ok(references)
     }
 

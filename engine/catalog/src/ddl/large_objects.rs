@@ -3,7 +3,7 @@
 
 use super::{Ddl, ObjectAddress, class};
 use crate::index_oids as index;
-use crate::rows::{PgLargeobject, PgLargeobjectMetadata};
+use crate::rows::{CatalogRow, PgLargeobject, PgLargeobjectMetadata};
 use crate::store::catalog_for_row_type;
 use crate::view::CatalogView;
 use redoubt_access::Direction;
@@ -12,6 +12,8 @@ use redoubt_functions::{Datum, Oid};
 use std::ops::{ControlFlow, RangeInclusive};
 
 const CHUNK_BYTES: u64 = 2048;
+/// The number of new chunks that are stored together.
+const CHUNKS_PER_INSERTION: usize = 128;
 const MAX_CHUNK_NUMBER: u64 = i32::MAX as u64;
 /// The maximum size of a large object in bytes. The limit exists because chunk numbers are of type `integer`.
 pub const MAX_LARGE_OBJECT_BYTES: u64 = MAX_CHUNK_NUMBER * CHUNK_BYTES;
@@ -140,14 +142,25 @@ impl Ddl<'_> {
         }
         let existing =
             self.catalog_view().existing_chunks(oid, chunk_numbers(at, at + bytes.len() as u64))?;
+        let mut new_chunks = Vec::new();
         while !bytes.is_empty() {
-            let within = (at % CHUNK_BYTES) as usize;
+            let (number, within) = (at / CHUNK_BYTES, (at % CHUNK_BYTES) as usize);
             let (part, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES as usize - within));
-            let may_exist = existing.binary_search(&(at / CHUNK_BYTES)).is_ok();
-            self.update_large_object_chunk(oid, at / CHUNK_BYTES, may_exist, |data| {
+            let write = |data: &mut Vec<u8>| {
                 data.resize(data.len().max(within + part.len()), 0);
                 data[within..][..part.len()].copy_from_slice(part);
-            })?;
+            };
+            if existing.binary_search(&number).is_ok() {
+                self.update_large_object_chunk(oid, number, write)?;
+            } else {
+                let mut chunk = PgLargeobject { loid: oid, pageno: number as i32, data: Vec::new() };
+                write(&mut chunk.data);
+                new_chunks.push(chunk.to_datums());
+            }
+            if new_chunks.len() == CHUNKS_PER_INSERTION || rest.is_empty() && !new_chunks.is_empty() {
+                self.store.insert_all(catalog_for_row_type::<PgLargeobject>(), &new_chunks)?;
+                new_chunks.clear();
+            }
             (at, bytes) = (at + part.len() as u64, rest);
         }
         Ok(())
@@ -159,7 +172,7 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn truncate_large_object(&self, oid: Oid, length: u64) -> PgResult<()> {
         self.remove_chunks(oid, length / CHUNK_BYTES + 1)?;
-        self.update_large_object_chunk(oid, length / CHUNK_BYTES, true, |data| {
+        self.update_large_object_chunk(oid, length / CHUNK_BYTES, |data| {
             data.resize((length % CHUNK_BYTES) as usize, 0)
         })
     }
@@ -174,11 +187,9 @@ impl Ddl<'_> {
         &self,
         loid: Oid,
         number: u64,
-        may_exist: bool,
         edit: impl FnOnce(&mut Vec<u8>),
     ) -> PgResult<()> {
-        let find = || self.find::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(loid, number));
-        let found = if may_exist { find()?.pop() } else { None };
+        let found = self.find::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(loid, number))?.pop();
         let data = found.as_ref().map(|(_, old)| old.data.clone()).unwrap_or_default();
         let mut new = PgLargeobject { loid, pageno: number as i32, data };
         edit(&mut new.data);

@@ -11,9 +11,11 @@ mod index_entries;
 mod insert;
 mod insert_batch;
 mod merge;
+mod multi_delete;
 mod multi_insert;
 mod prefetch;
 mod returning;
+mod routed_batches;
 mod routing;
 mod tree;
 mod update_delete;
@@ -89,7 +91,7 @@ pub(crate) struct TargetTable {
     payload_buf: Vec<u8>,
     /// The pending GIN entries, if batching them is allowed.
     gin_batch: Option<GinBatch>,
-    /// Whether an INSERT stores its rows in batches, once that has been decided.
+    /// Whether an INSERT or a DELETE changes its rows in batches, once that has been decided.
     batches_rows: Option<bool>,
 }
 
@@ -355,10 +357,15 @@ impl ModifyTableState {
             target.gin_batch = Some(batch);
         }
         if target.batches_rows.is_none() {
-            target.batches_rows = Some(multi_insert::should_batch(x, self.id, node)?);
+            target.batches_rows = Some(match node.operation {
+                CommandType::Delete => multi_delete::should_batch(x, self.id, node)?,
+                _ => multi_insert::should_batch(x, self.id, node)?,
+            });
         }
-        if target.batches_rows == Some(true) {
-            self.insert_in_batches(x, node, &mut target)?;
+        match node.operation {
+            _ if target.batches_rows != Some(true) => {}
+            CommandType::Delete => self.delete_in_batches(x, node, &mut target)?,
+            _ => self.insert_in_batches(x, node, &mut target)?,
         }
         loop {
             if self.is_done || !self.next_source_row(x)? {

@@ -27,6 +27,15 @@ pub(crate) enum RowChangeKind {
 /// The old and new values that an event carries.
 type EventValues = (Option<Vec<Datum>>, Option<Vec<Datum>>);
 
+/// Whether [`record_row_change`] passes a table's changed rows on, to a replication slot or to the catalog caches. The
+/// transaction must already have written something.
+#[inline]
+pub(crate) fn logs_changed_rows(x: &Exec<'_>, node: &ModifyTable) -> PgResult<bool> {
+    let storage = x.ctx.storage;
+    Ok(node.write_info.relation.is_built_in()
+        || storage.txn.logs_changes() && storage.session_interface.is_in_change_log(node.write_info.relid)?)
+}
+
 /// Records a changed row, whose values are in the node's slots, and queues its events.
 pub(crate) fn record_row_change(x: &mut Exec<'_>, node: &ModifyTable, change: RowChangeKind) -> PgResult<()> {
     let (event, places) = match change {
@@ -42,7 +51,7 @@ pub(crate) fn record_row_change(x: &mut Exec<'_>, node: &ModifyTable, change: Ro
         x.capture_transition_row(node, event)?;
     }
     let storage = x.ctx.storage;
-    if storage.txn.logs_changes() || node.write_info.relation.is_built_in() {
+    if logs_changed_rows(x, node)? {
         let (old, new) = x.event_rows(node, event)?;
         storage.session_interface.log_change(node.write_info.relid, old.as_deref(), new.as_deref())?;
     }

@@ -24,6 +24,10 @@ impl SessionInterface for StatementScope<'_> {
         self.tx.count_changes(relid, changes);
     }
 
+    fn is_in_change_log(&self, relid: Oid) -> PgResult<bool> {
+        self.should_log_rows(relid)
+    }
+
     fn log_change(&self, relid: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()> {
         match redoubt_catalog::system_catalog(relid) {
             Some(catalog) => self.on_catalog_row_change(catalog, old, new),

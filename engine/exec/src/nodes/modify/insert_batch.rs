@@ -6,7 +6,7 @@ use super::{TargetTable, exclusion, index_entries};
 use crate::context::OpenIndex;
 use crate::counters::ChangeCounts;
 use crate::exec::Exec;
-use crate::referential::{RowChangeKind, record_row_change};
+use crate::referential::{RowChangeKind, logs_changed_rows, record_row_change};
 use crate::table::deform_into;
 use redoubt_access::{Heap, IndexPrefetcher, InsertOptions, NewEntry, Tid};
 use redoubt_buffer::{ReadAhead, RelNode};
@@ -41,6 +41,12 @@ pub(super) struct InsertBatch {
     read_ahead: ReadAhead,
     is_append_only: bool,
     freezes_rows: bool,
+    /// Whether each row gets its entries in unique indexes before the next row gets any.
+    inserts_unique_entries_by_row: bool,
+    /// For each index, the first row that has no entry yet, once the rows are in the heap.
+    first_unindexed_rows: Vec<usize>,
+    /// Whether the stored rows are logged or fire triggers.
+    has_events: bool,
 }
 
 /// The location of one index key and its payload in `key_bytes`, and whether any key column is NULL.
@@ -53,6 +59,22 @@ struct BatchedKey {
 impl InsertBatch {
     pub(super) fn new(is_append_only: bool, freezes_rows: bool) -> InsertBatch {
         InsertBatch { is_append_only, freezes_rows, ..InsertBatch::default() }
+    }
+
+    /// Creates a batch for an INSERT. With several unique indexes, later rows' entries in one could cause a deadlock
+    /// while a row waits for a duplicate in another.
+    pub(super) fn for_insert(node: &ModifyTable) -> InsertBatch {
+        let unique_count = node.indexes.iter().filter(|index| index.index.unique).count();
+        InsertBatch { inserts_unique_entries_by_row: unique_count > 1, ..InsertBatch::default() }
+    }
+
+    pub(super) fn row_count(&self) -> usize {
+        self.row_count
+    }
+
+    /// Returns the size of the rows and their keys.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.bytes + self.key_bytes.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -101,22 +123,22 @@ impl InsertBatch {
         Ok(())
     }
 
-    /// Inserts the B-tree entries of consecutive rows, starting at row `first`, as long as they certainly belong on the
-    /// same leaf. Returns the number inserted.
+    /// Inserts the B-tree entries of the first of `rows`, as long as they certainly belong on the same leaf.
+    /// Returns the number inserted.
     fn insert_entries_on_one_leaf(
         &self,
         x: &Exec<'_>,
         index: &IndexMaintenance,
         target: &TargetTable,
         at: usize,
-        first: usize,
+        rows: Range<usize>,
     ) -> PgResult<usize> {
         let facts = &index.index;
         let (OpenIndex::BTree(tree), true) = (&target.indexes[at], facts.exclusion_operators.is_empty())
         else {
             return Ok(0);
         };
-        let entries = (first..self.row_count).map_while(|row| {
+        let entries = rows.map_while(|row| {
             let BatchedKey { key, payload, .. } = self.keys[row * target.indexes.len() + at].as_ref()?;
             Some((&self.key_bytes[key.clone()], self.tids[row], &self.key_bytes[payload.clone()]))
         });
@@ -162,7 +184,14 @@ impl InsertBatch {
         target: &mut TargetTable,
         on_error: &mut dyn FnMut(usize),
     ) -> PgResult<()> {
-        let result = self.store_rows(x, node, target, on_error);
+        let result = self
+            .store_in_heap(x, node, target)
+            .and_then(|()| self.finish_rows(x, node, target, 0..self.row_count, on_error));
+        self.clear();
+        result
+    }
+
+    pub(super) fn clear(&mut self) {
         // A large row ends its batch, so only the last buffer can have grown large.
         if self.row_count > 1 && self.tuples[self.row_count - 1].capacity() > MAX_BATCH_BYTES {
             self.tuples[self.row_count - 1] = Vec::new();
@@ -170,15 +199,14 @@ impl InsertBatch {
         (self.row_count, self.bytes) = (0, 0);
         self.key_bytes.clear();
         self.keys.clear();
-        result
     }
 
-    fn store_rows<'a>(
+    /// The first step of [`InsertBatch::flush`]: inserts all rows into the heap.
+    pub(super) fn store_in_heap(
         &mut self,
-        x: &mut Exec<'a>,
-        node: &'a ModifyTable,
-        target: &mut TargetTable,
-        on_error: &mut dyn FnMut(usize),
+        x: &Exec<'_>,
+        node: &ModifyTable,
+        target: &TargetTable,
     ) -> PgResult<()> {
         let heap = &target.table.table.heap;
         self.tids.clear();
@@ -188,18 +216,32 @@ impl InsertBatch {
         let insert = if self.freezes_rows { Heap::multi_insert_frozen } else { Heap::multi_insert };
         insert(heap, x.ctx.storage.txn, rows, options, &mut self.tids)?;
         x.count_changes(heap, ChangeCounts::for_inserts(self.row_count as u64));
-        let has_events = x.ctx.storage.txn.logs_changes() || has_after_insert_trigger(node);
-        if node.indexes.is_empty() && !has_events {
+        self.has_events = has_after_insert_trigger(node) || logs_changed_rows(x, node)?;
+        self.first_unindexed_rows.clear();
+        self.first_unindexed_rows.resize(node.indexes.len(), 0);
+        Ok(())
+    }
+
+    /// The second step: inserts the index entries of the next `rows`, and queues their events. Later rows get no entries
+    /// in unique indexes yet.
+    pub(super) fn finish_rows<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        rows: Range<usize>,
+        on_error: &mut dyn FnMut(usize),
+    ) -> PgResult<()> {
+        if node.indexes.is_empty() && !self.has_events {
             return Ok(());
         }
-        // For each index, the first row that has no entry yet.
-        let mut next = vec![0; node.indexes.len()];
-        for row in 0..self.row_count {
+        for row in rows.clone() {
             if let window @ 1.. = self.read_ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
                 self.prefetch_index_leaves(target, row..self.row_count.min(row + window));
             }
-            self.insert_index_entries(x, node, target, row, &mut next).inspect_err(|_| on_error(row))?;
-            if has_events {
+            let unique_end = if self.inserts_unique_entries_by_row { row + 1 } else { rows.end };
+            self.insert_index_entries(x, node, target, row, unique_end).inspect_err(|_| on_error(row))?;
+            if self.has_events {
                 self.load_row(x, node, target, row)?;
                 record_row_change(x, node, RowChangeKind::Inserted(self.tids[row]))?;
             }
@@ -207,23 +249,26 @@ impl InsertBatch {
         Ok(())
     }
 
-    /// Inserts those index entries of a row that were not inserted together with an earlier row's.
+    /// Inserts those index entries of a row that were not inserted together with an earlier row's. In a unique index,
+    /// only the rows before `unique_end` may be inserted together with it.
     fn insert_index_entries<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         target: &mut TargetTable,
         row: usize,
-        next: &mut [usize],
+        unique_end: usize,
     ) -> PgResult<()> {
         let tid = self.tids[row];
         for (at, index) in node.indexes.iter().enumerate() {
             let made = &self.keys[row * node.indexes.len() + at];
             let Some(BatchedKey { key, payload, has_null }) = made else { continue };
-            if next[at] <= row {
-                next[at] = row + self.insert_entries_on_one_leaf(x, index, target, at, row)?;
+            let end = if index.index.unique { unique_end } else { self.row_count };
+            if self.first_unindexed_rows[at] <= row && row + 1 < end {
+                self.first_unindexed_rows[at] =
+                    row + self.insert_entries_on_one_leaf(x, index, target, at, row..end)?;
             }
-            if next[at] > row {
+            if self.first_unindexed_rows[at] > row {
                 continue;
             }
             let entry = NewEntry::new(&self.key_bytes[key.clone()], tid, &self.key_bytes[payload.clone()]);

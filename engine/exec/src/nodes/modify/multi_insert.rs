@@ -14,10 +14,10 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::{NodeId, NodeKind};
 
 /// The estimated number of rows from which a batch saves more than it costs.
-const MIN_BATCHED_ROWS: f64 = 3.0;
+pub(super) const MIN_BATCHED_ROWS: f64 = 3.0;
 /// The size of the largest row that waits in a batch. A larger one may be toasted, and its values keep their compressed
 /// form only if they are stored soon after they were read. It may also be too large for a page or an index.
-const MAX_BATCHED_ROW_BYTES: usize = 2000;
+pub(super) const MAX_BATCHED_ROW_BYTES: usize = 2000;
 
 /// Whether the ModifyTable node `id` is an INSERT that should store its rows in batches.
 pub(super) fn should_batch(x: &Exec<'_>, id: NodeId, node: &ModifyTable) -> PgResult<bool> {
@@ -38,13 +38,10 @@ pub(super) fn should_batch(x: &Exec<'_>, id: NodeId, node: &ModifyTable) -> PgRe
     {
         return Ok(false);
     }
-    match node.indexes.iter().filter(|index| index.index.unique).count() {
-        0 => are_changes_invisible_to_expressions(x),
-        // The rows after a duplicate are computed before it is found, so they must not advance a sequence.
-        1 => Ok(are_changes_invisible_to_expressions(x)? && is_evaluation_order_independent(x)?),
-        // Later rows' entries in one index could cause a deadlock while a row waits for a duplicate in another.
-        _ => Ok(false),
-    }
+    // The rows after a duplicate are computed before it is found, so they must not advance a sequence.
+    let may_find_duplicate = node.indexes.iter().any(|index| index.index.unique);
+    Ok(are_changes_invisible_to_expressions(x)?
+        && (!may_find_duplicate || is_evaluation_order_independent(x)?))
 }
 
 impl ModifyTableState {
@@ -56,7 +53,7 @@ impl ModifyTableState {
         node: &'a ModifyTable,
         target: &mut TargetTable,
     ) -> PgResult<()> {
-        let mut batch = InsertBatch::default();
+        let mut batch = InsertBatch::for_insert(node);
         match self.fill_batches(x, node, target, &mut batch) {
             Err(error) if error.is_transient() => Err(error),
             // An error in storing the pending rows takes precedence, because they come before the failed row.

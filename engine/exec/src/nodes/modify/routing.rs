@@ -19,6 +19,9 @@ impl ModifyTableState {
         node: &'a ModifyTable,
         routing: &'a Routing,
     ) -> PgResult<bool> {
+        if node.copy_where_condition.is_none() && super::multi_insert::should_batch(x, self.id, node)? {
+            return self.insert_routed_in_batches(x, node, routing).map(|()| false);
+        }
         loop {
             // The memory limit is checked for every row, since triggers may keep a copy of each.
             redoubt_functions::memory::check_memory_limit()?;
@@ -66,18 +69,27 @@ pub(super) fn route_and_insert<'a>(
         return super::foreign::change_foreign_row(x, &leaf.node, CommandType::Insert)
             .inspect(|_| copy_slots(x, &leaf.returning_slot_copies));
     }
-    let mut target = match leaves[at].take() {
-        Some(target) => target,
-        None => {
-            x.register_trigger_table(&leaf.node);
-            TargetTable::open(x, &leaf.node)?
-        }
-    };
+    let target = open_leaf(x, &leaf.node, &mut leaves[at])?;
     copy_slots(x, &leaf.input_slots);
-    let inserted = insert::insert(x, &leaf.node, &mut target)?;
-    leaves[at] = Some(target);
+    let inserted = insert::insert(x, &leaf.node, target)?;
     copy_slots(x, &leaf.returning_slot_copies);
     Ok(inserted)
+}
+
+/// Returns the open partition in `opened`, and opens it first if this is its first row.
+pub(super) fn open_leaf<'a, 't>(
+    x: &mut Exec<'a>,
+    leaf: &'a ModifyTable,
+    opened: &'t mut Option<Box<TargetTable>>,
+) -> PgResult<&'t mut TargetTable> {
+    let target = match opened.take() {
+        Some(target) => target,
+        None => {
+            x.register_trigger_table(leaf);
+            TargetTable::open(x, leaf)?
+        }
+    };
+    Ok(opened.insert(target))
 }
 
 /// Rejects the tuple header's system columns (`xmin` and the like) in RETURNING for a row routed to a partition, in the

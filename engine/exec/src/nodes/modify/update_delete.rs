@@ -10,7 +10,7 @@ use crate::RowTids;
 use crate::counters::ChangeCounts;
 use crate::exec::Exec;
 use crate::recheck::RecheckRow;
-use crate::referential::{RowChangeKind, record_row_change};
+use crate::referential::{RowChangeKind, logs_changed_rows, record_row_change};
 use crate::table::TableReader;
 use redoubt_access::{FetchBuf, Heap, MaybeToastedTuple, RowLockQueueEntry, Tid, TmResult, UpdateOptions};
 use redoubt_analyze::query::{CheckedRow, CommandType};
@@ -141,7 +141,18 @@ impl ModifyTableState {
         node: &'a ModifyTable,
         target: &mut TargetTable,
     ) -> PgResult<bool> {
-        let mut tid = target_tid(x, node)?;
+        let tid = target_tid(x, node)?;
+        self.delete_row(x, node, target, tid)
+    }
+
+    /// Deletes the row whose version at `tid` the child has returned.
+    pub(super) fn delete_row<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        mut tid: Tid,
+    ) -> PgResult<bool> {
         loop {
             match self.lock_for_triggers(x, node, target, tid, TriggerEvent::Delete)? {
                 None => {}
@@ -163,31 +174,42 @@ impl ModifyTableState {
             let result = heap.delete_with_queue_entry(&mut queue, LockWait::Block)?;
             if result == TmResult::Ok {
                 drop(queue);
-                check_crosscheck_snapshot(x, heap, tid)?;
-                x.count_changes(heap, ChangeCounts::for_deletes(1));
-                if node.has_returning
-                    || node.has_triggers()
-                    || !node.write_info.referenced_by.is_empty()
-                    || x.ctx.storage.txn.logs_changes()
-                    || node.write_info.relation.is_built_in()
-                {
-                    self.fetch_old_row(x, node, target, tid)?;
-                }
-                record_row_change(x, node, RowChangeKind::Deleted(tid))?;
-                // MERGE has slots for both the old and the new row, and returns the old one here.
-                if let Some(old) = node.old_row.filter(|old| node.has_returning && *old != node.new_row) {
-                    copy_row(x, old, node.new_row, target.table.desc.len());
-                }
-                if node.has_returning {
-                    set_system_columns_from_tuple(x, node, tid, target.old_tuple_buf.tuple());
-                }
-                return Ok(true);
+                return self.after_delete(x, node, target, tid).map(|()| true);
             }
             match self.handle_concurrent_modification(x, node, heap, queue, result)? {
                 UpdateFailureAction::Skip => return Ok(false),
                 UpdateFailureAction::Retry(newer) => tid = newer,
             }
         }
+    }
+
+    /// Does the work that follows once the version at `tid` has been deleted.
+    pub(super) fn after_delete<'a>(
+        &self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        tid: Tid,
+    ) -> PgResult<()> {
+        let heap = &target.table.table.heap;
+        check_crosscheck_snapshot(x, heap, tid)?;
+        x.count_changes(heap, ChangeCounts::for_deletes(1));
+        if node.has_returning
+            || node.has_triggers()
+            || !node.write_info.referenced_by.is_empty()
+            || logs_changed_rows(x, node)?
+        {
+            self.fetch_old_row(x, node, target, tid)?;
+        }
+        record_row_change(x, node, RowChangeKind::Deleted(tid))?;
+        // MERGE has slots for both the old and the new row, and returns the old one here.
+        if let Some(old) = node.old_row.filter(|old| node.has_returning && *old != node.new_row) {
+            copy_row(x, old, node.new_row, target.table.desc.len());
+        }
+        if node.has_returning {
+            set_system_columns_from_tuple(x, node, tid, target.old_tuple_buf.tuple());
+        }
+        Ok(())
     }
 
     /// Locks a row before its BEFORE triggers fire, so that they fire only for the row version that gets changed.
