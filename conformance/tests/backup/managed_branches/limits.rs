@@ -4,7 +4,7 @@ use super::{
     ROWS, assert_refused, branch, folder_count, list, open_session, process_ids, query, start_parent, states,
     try_branch, try_query,
 };
-use crate::{DataDir, set_and_reload, wait_until};
+use crate::{DataDir, archive_folder, run_redoubt, set_and_reload, wait_until};
 use std::process::Command;
 
 #[test]
@@ -57,6 +57,42 @@ fn a_branch_that_is_often_started_stays_small() {
     }
     assert_eq!(query(&server, "a", ROWS), "26");
     assert!(list(dir)[1]["own_bytes"].as_u64().is_some_and(|bytes| bytes < 16 << 20), "{:?}", list(dir));
+}
+
+#[test]
+fn a_hundred_idle_branches_need_no_process_and_little_disk() {
+    const COUNT: usize = 100;
+    const MAX_BYTES: u64 = 20_000_000;
+    let home = DataDir::new("hundred");
+    let (server, dir) = (start_parent(&home, &["redoubt.branch_idle_timeout=1s"]), &home.0);
+    // A branch that copied the database would be over the limit.
+    server.psql("CREATE TABLE large AS SELECT gen_random_uuid() a, gen_random_uuid() b FROM generate_series(1, 1000000)");
+    // The first request may only wait for the backup that the server began at its start.
+    for _ in 0..2 {
+        run_redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
+    }
+    for number in 0..COUNT {
+        let name = format!("b{number}");
+        server.psql(&format!("UPDATE t SET n = {number}"));
+        branch(dir, &["create", &name]);
+        assert_eq!(query(&server, &name, "UPDATE t SET n = -n RETURNING -n"), number.to_string());
+    }
+    wait_until("the processes end", || process_ids(dir).is_empty());
+    let branches = list(dir);
+    assert_eq!((branches.len(), folder_count(dir)), (COUNT, COUNT));
+    for row in &branches {
+        assert!(
+            row["state"] == "idle" && row["own_bytes"].as_u64().is_some_and(|bytes| bytes <= MAX_BYTES),
+            "{row}"
+        );
+    }
+    // du counts a file with several links once, where it meets it first.
+    let du = Command::new("du").arg("-sB1").arg(archive_folder(dir)).arg(dir.join("branches")).output();
+    let sizes = String::from_utf8(du.expect("du runs").stdout).expect("text");
+    let bytes = sizes.lines().nth(1).and_then(|line| line.split_once('\t')?.0.parse::<u64>().ok());
+    assert!(bytes.is_some_and(|bytes| bytes <= COUNT as u64 * MAX_BYTES), "{sizes}");
+    println!("{sizes}");
+    assert_eq!(query(&server, "b7", ROWS), "-7");
 }
 
 #[test]

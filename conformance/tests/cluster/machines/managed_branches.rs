@@ -25,7 +25,15 @@ fn a_branch_stays_on_its_machine_after_a_failover() {
     wait("the second machine takes over", || site.run("ctl failover -D i1").is_ok());
     wait("the branch answers", || query_branch(&site, 2, ROWS) == Ok("1,10".into()));
     assert!(site.run("branch list -D i2").expect("a list").contains("elsewhere"));
+    let moment = site.try_sql(2, "SELECT now()").expect("a time");
     site.run_sql("INSERT INTO t VALUES (2)");
+    for instance in [1, 2] {
+        let past = format!("{ROWS} FOR SYSTEM_TIME AS OF '{moment}'");
+        wait("the machine reads the past", || site.try_sql(instance, &past) == Ok("1".into()));
+        let session =
+            Client::connect_at(loopback_address(site.port(instance)), &format!("postgres@{moment}"));
+        assert_eq!(session.and_then(|mut session| session.try_run(ROWS)), Ok("1".into()));
+    }
     site.run("branch reset b -D i2").expect("reset");
     assert_eq!(query_branch(&site, 1, ROWS), Ok("1,2".into()));
 
