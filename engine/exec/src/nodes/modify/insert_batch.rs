@@ -216,7 +216,9 @@ impl InsertBatch {
         let insert = if self.freezes_rows { Heap::multi_insert_frozen } else { Heap::multi_insert };
         insert(heap, x.ctx.storage.txn, rows, options, &mut self.tids)?;
         x.count_changes(heap, ChangeCounts::for_inserts(self.row_count as u64));
-        self.has_events = has_after_insert_trigger(node) || logs_changed_rows(x, node)?;
+        // A partition's rows may belong in the transition table of the table that the statement names.
+        let has_root_triggers = node.root_write_info.as_ref().is_some_and(|root| !root.triggers.is_empty());
+        self.has_events = has_root_triggers || has_after_insert_trigger(node) || logs_changed_rows(x, node)?;
         self.first_unindexed_rows.clear();
         self.first_unindexed_rows.resize(node.indexes.len(), 0);
         Ok(())

@@ -27,6 +27,11 @@ pub(super) fn should_batch(x: &Exec<'_>, id: NodeId, node: &ModifyTable) -> PgRe
         && id == plan.root
         && !node.has_returning
         && node.on_conflict.is_none()
+        && node
+            .routing
+            .iter()
+            .flat_map(|routing| &routing.leaves)
+            .all(|leaf| leaf.node.on_conflict.is_none())
         && node.view_check_options.is_empty()
         && !node.write_info.relation.is_built_in()
         && node.write_info.triggers.iter().all(|trigger| trigger.tgqual.is_none());
