@@ -6,7 +6,12 @@ use crate::planner::estimate::cost::Cost;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_functions::Oid;
+use smallvec::SmallVec;
 use std::cell::Cell;
+use std::rc::Rc;
+
+/// The clauses of one join, which are seldom many.
+pub(crate) type ClauseList = SmallVec<Rc<Clause>, 4>;
 
 /// One conjunct of a WHERE or ON condition, with the information that the join search needs about it.
 #[derive(Clone, Debug)]

@@ -17,7 +17,8 @@ use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
-use std::cell::{Cell, RefCell};
+use smallvec::SmallVec;
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 /// An equivalence class: a set of expressions that are known to be equal.
@@ -38,6 +39,9 @@ pub(crate) struct EquivalenceClass {
     pub is_below_outer_join: bool,
     /// Whether an outer join could use the class as a merge key.
     pub is_outer_join_key: bool,
+    /// The relations that must all be joined before no merge join can use the class any more. The join search computes
+    /// them when it first needs them.
+    pub merge_partners: OnceCell<RelSet>,
     /// Whether the class consists of a single volatile sort expression.
     pub is_volatile: bool,
     /// Whether some pair of members has no equality operator. The source clauses are then used instead of derived ones.
@@ -69,6 +73,7 @@ impl EquivalenceClass {
             is_below_outer_join: false,
             is_volatile: false,
             is_outer_join_key: false,
+            merge_partners: OnceCell::new(),
             lacks_equality_operator: Cell::new(false),
             merged_into: None,
         }
@@ -360,7 +365,7 @@ impl LevelPlanner<'_, '_> {
         clauses: &mut Vec<Rc<Clause>>,
     ) -> PgResult<bool> {
         let joined = outer.union(inner);
-        let (mut outers, mut inners, mut new) = (Vec::new(), Vec::new(), Vec::new());
+        let [mut outers, mut inners, mut new] = <[SmallVec<usize, 8>; 3]>::default();
         for (index, member) in self.equivalence_classes[class].members.iter().enumerate() {
             if !member.relids.is_subset_of(&joined) {
                 continue;
@@ -391,6 +396,9 @@ impl LevelPlanner<'_, '_> {
         inners: &[usize],
     ) -> PgResult<Option<(usize, usize)>> {
         const BEST_MEMBER_PAIR_SCORE: usize = 3;
+        if let ([left], [right]) = (outers, inners) {
+            return Ok(Some((*left, *right)));
+        }
         let members = &self.equivalence_classes[class].members;
         let mut best: Option<(usize, (usize, usize))> = None;
         for &left in outers {

@@ -2,7 +2,7 @@
 
 use super::cost::clamp_rows;
 use crate::join::JoinType;
-use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::clause::{Clause, ClauseList};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
 use crate::planner::relset::RelSet;
@@ -21,43 +21,59 @@ pub(crate) struct SemiJoinMatchFactors {
     pub average_matches: f64,
 }
 
+/// What decides the number of a join's rows, apart from the number of its outer rows.
+#[derive(Clone, Copy)]
+pub(crate) struct JoinSize {
+    join: JoinType,
+    inner_rows: f64,
+    /// The selectivity of the join's own conditions: over the outer rows for a semi or anti join, and otherwise over
+    /// all pairs of rows.
+    selectivity: f64,
+    /// The factor by which `selectivity` is too low for a join to all columns of a unique key.
+    underestimate: f64,
+    /// The selectivity of the conditions that filter an outer join's result.
+    filter_selectivity: f64,
+}
+
+impl JoinSize {
+    /// Returns the join's rows for this number of outer rows.
+    pub(crate) fn rows(&self, outer_rows: f64) -> f64 {
+        let matches = outer_rows * self.inner_rows * self.selectivity / self.underestimate;
+        let unfiltered = match self.join {
+            JoinType::Inner => matches,
+            JoinType::Left => matches.max(outer_rows),
+            JoinType::Right => matches.max(self.inner_rows),
+            JoinType::Full => matches.max(outer_rows).max(self.inner_rows),
+            JoinType::Semi => outer_rows * self.selectivity,
+            JoinType::Anti => outer_rows * (1.0 - self.selectivity),
+        };
+        clamp_rows(unfiltered * self.filter_selectivity)
+    }
+}
+
 impl LevelPlanner<'_, '_> {
-    /// Rows of a join, given the rows of its inputs and all clauses it tests.
-    pub(crate) fn join_rows(
+    /// Estimates the size of a join, given the rows of its inner input and all clauses that it tests.
+    pub(crate) fn join_size(
         &self,
         join: JoinType,
-        (outer_rows, inner_rows): (f64, f64),
+        inner_rows: f64,
         (outer, inner): (&RelSet, &RelSet),
         clauses: &[Rc<Clause>],
-    ) -> PgResult<f64> {
-        let outer_join = !matches!(join, JoinType::Inner | JoinType::Semi);
-        let own: Vec<Rc<Clause>> =
-            clauses.iter().filter(|clause| !outer_join || !clause.is_pushed_down).cloned().collect();
-        let pushed: Vec<Rc<Clause>> =
-            clauses.iter().filter(|clause| outer_join && clause.is_pushed_down).cloned().collect();
-        let pushed_selectivity = self.clauses_selectivity(&pushed)?;
-        let matches = || {
+    ) -> PgResult<JoinSize> {
+        let (own, filter) = own_and_filter_clauses(join, clauses);
+        let (selectivity, underestimate) = if matches!(join, JoinType::Semi | JoinType::Anti) {
+            (self.semi_selectivity(&own, outer, inner, inner_rows)?, 1.0)
+        } else {
             let by_keys = [
                 self.matches_per_row_assuming_independence(&own, outer, inner)?,
                 self.matches_per_row_assuming_independence(&own, inner, outer)?,
             ];
             let too_few =
                 by_keys.into_iter().flatten().reduce(f64::max).filter(|most| 0.0 < *most && *most < 1.0);
-            PgResult::Ok(outer_rows * inner_rows * self.clauses_selectivity(&own)? / too_few.unwrap_or(1.0))
+            (self.clauses_selectivity(&own)?, too_few.unwrap_or(1.0))
         };
-        let rows = match join {
-            JoinType::Inner => matches()?,
-            JoinType::Left => (matches()?).max(outer_rows) * pushed_selectivity,
-            JoinType::Right => (matches()?).max(inner_rows) * pushed_selectivity,
-            JoinType::Full => (matches()?).max(outer_rows).max(inner_rows) * pushed_selectivity,
-            JoinType::Semi => outer_rows * self.semi_selectivity(&own, outer, inner, inner_rows)?,
-            JoinType::Anti => {
-                outer_rows
-                    * (1.0 - self.semi_selectivity(&own, outer, inner, inner_rows)?)
-                    * pushed_selectivity
-            }
-        };
-        Ok(clamp_rows(rows))
+        let filter_selectivity = self.clauses_selectivity(&filter)?;
+        Ok(JoinSize { join, inner_rows, selectivity, underestimate, filter_selectivity })
     }
 
     /// Finds the multi-column unique keys of the tables in `keyed` whose columns are all joined to one table in
@@ -77,12 +93,17 @@ impl LevelPlanner<'_, '_> {
             let keys = base.indexes.iter().filter(|index| index.unique && index.predicate.is_none());
             for key in keys.map(|index| &index.columns[..index.key_column_count]).filter(|key| key.len() > 1)
             {
+                let is_on_column = |clause: &Clause, attno: i16| {
+                    self.is_equality_on_column(clause, |var| var.rt == base.rt_index && var.attno == attno)
+                };
+                if !key.iter().all(|column| clauses.iter().any(|clause| is_on_column(clause, column.attno))) {
+                    continue;
+                }
                 let joins_to = |partner: usize| {
                     let clause_of = |attno: i16| {
                         clauses.iter().position(|clause| {
-                            self.is_equality_on_column(clause, |var| {
-                                var.rt == base.rt_index && var.attno == attno
-                            }) && self.is_equality_on_column(clause, |var| var.rt == partner)
+                            is_on_column(clause, attno)
+                                && self.is_equality_on_column(clause, |var| var.rt == partner)
                         })
                     };
                     key.iter().map(|column| clause_of(column.attno)).collect::<Option<BTreeSet<_>>>()
@@ -154,20 +175,24 @@ impl LevelPlanner<'_, '_> {
         Ok(share * (1.0 - nulls))
     }
 
+    /// Estimates how the outer rows match under a join's own conditions.
     pub(crate) fn match_factors(
         &self,
-        join: JoinType,
         (outer, inner): (&RelSet, &RelSet),
         inner_rows: f64,
-        clauses: &[Rc<Clause>],
+        own: &[Rc<Clause>],
     ) -> PgResult<SemiJoinMatchFactors> {
-        let outer_join = !matches!(join, JoinType::Inner | JoinType::Semi);
-        let own: Vec<Rc<Clause>> =
-            clauses.iter().filter(|clause| !outer_join || !clause.is_pushed_down).cloned().collect();
-        let matched_fraction = self.semi_selectivity(&own, outer, inner, inner_rows)?;
-        let all = self.clauses_selectivity(&own)?;
+        let matched_fraction = self.semi_selectivity(own, outer, inner, inner_rows)?;
+        let all = self.clauses_selectivity(own)?;
         let average_matches =
             if matched_fraction > 0.0 { (all * inner_rows / matched_fraction).max(1.0) } else { 1.0 };
         Ok(SemiJoinMatchFactors { matched_outer_fraction: matched_fraction, average_matches })
     }
+}
+
+/// Divides the clauses of a join. An outer join's own conditions decide which rows match, and the others filter its
+/// result.
+pub(crate) fn own_and_filter_clauses(join: JoinType, clauses: &[Rc<Clause>]) -> (ClauseList, ClauseList) {
+    let is_outer_join = !matches!(join, JoinType::Inner | JoinType::Semi);
+    clauses.iter().cloned().partition(|clause| !is_outer_join || !clause.is_pushed_down)
 }

@@ -53,6 +53,10 @@ impl LevelPlanner<'_, '_> {
     /// The selectivity of a list of conjuncts. Lower and upper bounds on the same column are estimated together as a
     /// range.
     pub(crate) fn clauses_selectivity(&self, clauses: &[Rc<Clause>]) -> PgResult<f64> {
+        // Join conditions bound no range, and statistics objects do not cover them.
+        if clauses.iter().all(|clause| clause.equality.is_some() && clause.relids.len() > 1) {
+            return clauses.iter().map(|clause| self.clause_selectivity(clause)).product();
+        }
         match self.extended_selectivity(clauses)? {
             Some(share) => Ok(share),
             None => self.independent_selectivity(

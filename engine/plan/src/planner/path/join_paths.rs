@@ -12,10 +12,10 @@ use super::hinted::joins::JoinMethods;
 use super::join_search::LegalJoin;
 use super::order::DISABLE_COST;
 use crate::join::JoinType;
-use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::clause::{Clause, ClauseList};
 use crate::planner::estimate::cost::{self, Cost, clamp_rows, clauses_cost};
 use crate::planner::estimate::join_cost::{self, HashJoinCostInputs, JoinCostInputs, MergeJoinCostInputs};
-use crate::planner::estimate::join_size::SemiJoinMatchFactors;
+use crate::planner::estimate::join_size::{JoinSize, SemiJoinMatchFactors, own_and_filter_clauses};
 use crate::planner::level::{BaseRelKind, JoinRel, LevelPlanner, SpecialJoin};
 use crate::planner::path::{self, JoinPath, Path, PathKey, PathKind, PathSummary, SortItem};
 use crate::planner::relset::RelSet;
@@ -37,9 +37,9 @@ struct JoinPair<'s> {
     /// hash or merge join is repeated for each row of those relations.
     full_join_lateral_rels: RelSet,
     /// Conditions tested while matching.
-    clauses: Vec<Rc<Clause>>,
+    clauses: ClauseList,
     /// Conditions tested after null extension.
-    filter: Vec<Rc<Clause>>,
+    filter: ClauseList,
     rows: f64,
     width: i32,
     stops_at_first_match: bool,
@@ -61,9 +61,8 @@ impl LevelPlanner<'_, '_> {
         let clauses = self.clauses_between(left, right)?;
         if !self.join_rels.contains_key(&joined) {
             let (left_rel, right_rel) = (&self.join_rels[left], &self.join_rels[right]);
-            let input_rows = (left_rel.rows, right_rel.rows);
             let width = left_rel.width + right_rel.width;
-            let mut rows = self.join_rows(join, input_rows, (left, right), &clauses)?;
+            let mut rows = self.join_size(join, right_rel.rows, (left, right), &clauses)?.rows(left_rel.rows);
             if let Some(hints) = &mut self.join_hints {
                 rows = hints.corrected_rows(left, right, rows);
             }
@@ -222,16 +221,13 @@ impl LevelPlanner<'_, '_> {
         let joined = outer.union(inner);
         let rel = &self.join_rels[&joined];
         let (rows, width) = (rel.rows, rel.width);
-        let outer_join = !matches!(join_type, JoinType::Inner | JoinType::Semi);
-        // An outer join's own conditions decide which rows match. The other conditions filter its result.
-        let (own, filter): (Vec<_>, Vec<_>) =
-            clauses.iter().cloned().partition(|clause| !outer_join || !clause.is_pushed_down);
+        let (own, filter) = own_and_filter_clauses(join_type, clauses);
         let unique = matches!(join_type, JoinType::Inner | JoinType::Left | JoinType::Full | JoinType::Right)
             && self.is_inner_unique(inner, outer, &own)?;
         let stops_at_first_match = unique && join_type != JoinType::Right && join_type != JoinType::Full;
         let match_factors = if stops_at_first_match || matches!(join_type, JoinType::Semi | JoinType::Anti) {
             let inner_rows = self.join_rels[inner].rows;
-            Some(self.match_factors(join_type, (outer, inner), inner_rows, clauses)?)
+            Some(self.match_factors((outer, inner), inner_rows, &own)?)
         } else {
             None
         };
@@ -311,7 +307,7 @@ impl LevelPlanner<'_, '_> {
             inner: inner.clone(),
             join_type: pair.join_type,
             clauses,
-            filter: pair.filter.clone(),
+            filter: pair.filter.to_vec(),
             stops_at_first_match: pair.stops_at_first_match,
         }
     }
@@ -324,7 +320,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn add_hash_join_paths(&self, pair: &JoinPair<'_>, found: &mut CandidatePaths) -> PgResult<()> {
-        let keys: Vec<Rc<Clause>> =
+        let keys: ClauseList =
             pair.clauses.iter().filter(|clause| is_hash_key(pair, clause)).cloned().collect();
         if keys.is_empty() {
             return Ok(());
@@ -333,13 +329,12 @@ impl LevelPlanner<'_, '_> {
         else {
             return Ok(());
         };
-        let mut outers: Vec<&Rc<Path>> = Vec::new();
-        outers.extend(path::cheapest_for_outer_rels(&pair.outer_paths, &pair.full_join_lateral_rels));
-        if self.tuple_fraction > 0.0 {
-            outers.extend(path::cheapest_startup(&pair.outer_paths));
-        }
-        outers.dedup_by(|a, b| Rc::ptr_eq(a, b));
-        for outer in outers {
+        let cheapest = path::cheapest_for_outer_rels(&pair.outer_paths, &pair.full_join_lateral_rels);
+        let quickest = (self.tuple_fraction > 0.0)
+            .then(|| path::cheapest_startup(&pair.outer_paths))
+            .flatten()
+            .filter(|quickest| !cheapest.is_some_and(|cheapest| Rc::ptr_eq(cheapest, quickest)));
+        for outer in cheapest.into_iter().chain(quickest) {
             self.try_hash_join_path(pair, outer, inner, &keys, found)?;
         }
         Ok(())
@@ -403,7 +398,10 @@ impl LevelPlanner<'_, '_> {
         found.add_unless_dominated(
             pair,
             &PathSummary { startup_cost: cost.startup, total_cost: cost.total, ..least },
-            || PathKind::Hash { join: self.join_path(pair, outer, inner, rest), hash_clauses: keys.to_vec() },
+            || PathKind::Hash {
+                join: self.join_path(pair, outer, inner, rest.to_vec()),
+                hash_clauses: keys.to_vec(),
+            },
         );
         Ok(())
     }
@@ -443,7 +441,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-fn non_key_clauses(clauses: &[Rc<Clause>], keys: &[Rc<Clause>]) -> Vec<Rc<Clause>> {
+fn non_key_clauses(clauses: &[Rc<Clause>], keys: &[Rc<Clause>]) -> ClauseList {
     clauses.iter().filter(|clause| !keys.iter().any(|key| Rc::ptr_eq(key, clause))).cloned().collect()
 }
 

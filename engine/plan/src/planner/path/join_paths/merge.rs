@@ -3,13 +3,44 @@
 use super::*;
 use crate::builder::Builder;
 use crate::planner::conditions::equivalence::key::{EQUAL_STRATEGY, LESS_STRATEGY, are_directly_comparable};
-use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::conditions::equivalence::{EquivalenceClass, strip_relabel};
 use crate::planner::estimate::cost::clauses_cost;
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
 use smallvec::SmallVec;
 
+/// The clauses that a merge join merges by, each with its sort key.
+type MergeKeys = SmallVec<(PathKey, Rc<Clause>), 4>;
+
 impl LevelPlanner<'_, '_> {
+    /// Returns the leading keys of a join's order that a later merge join or the steps above the joins could use. Each
+    /// other order would keep a path of its own, and multiply the candidates of all joins above it.
+    pub(super) fn useful_join_order<'o>(&self, pair: &JoinPair<'_>, order: &'o [PathKey]) -> &'o [PathKey] {
+        let is_useful = |key: &&PathKey| {
+            let class = &self.equivalence_classes[key.equivalence_class];
+            self.query_order.iter().any(|wanted| wanted.equivalence_class == key.equivalence_class)
+                || !class
+                    .merge_partners
+                    .get_or_init(|| self.merge_partners(class))
+                    .is_subset_of(pair.join_relids)
+        };
+        &order[..order.iter().take_while(is_useful).count()]
+    }
+
+    /// Returns the relations of a class, and those that are joined to one of its members by an equality outside the
+    /// class, such as an outer join's.
+    fn merge_partners(&self, class: &EquivalenceClass) -> RelSet {
+        let mut partners = class.relids.clone();
+        let bases = class.relids.iter().filter_map(|range| self.base_rels.get(&range));
+        for clause in bases.flat_map(|base| &base.join_clauses).filter(|clause| clause.equality.is_some()) {
+            let is_member = |side| class.find_member(strip_relabel(side)).is_some();
+            if clause.operands().is_some_and(|(left, right)| is_member(left) || is_member(right)) {
+                partners.union_with(&clause.required_relids);
+            }
+        }
+        partners
+    }
+
     /// Creates an equivalence class for each operand of an outer join's equalities, which otherwise belong to no class.
     /// Index scans then keep their sort order for a merge join. This is done only in two cases that have no good
     /// alternative. One is that hash joins are disabled. The other is fetching the first rows of a full join, which
@@ -44,7 +75,7 @@ impl LevelPlanner<'_, '_> {
         pair: &JoinPair<'_>,
         found: &mut CandidatePaths,
     ) -> PgResult<()> {
-        let mergeable: Vec<Rc<Clause>> = pair
+        let mergeable: ClauseList = pair
             .clauses
             .iter()
             .filter(|clause| {
@@ -72,7 +103,7 @@ impl LevelPlanner<'_, '_> {
         if everything {
             return self.try_merge_join_path(pair, &outer, &inner, &[], found);
         }
-        let mut keys: Vec<(PathKey, Rc<Clause>)> = Vec::new();
+        let mut keys = MergeKeys::new();
         for clause in &mergeable {
             if let Some(key) = self.merge_key(pair, clause)? {
                 keys.push((key, clause.clone()));
@@ -162,8 +193,7 @@ impl LevelPlanner<'_, '_> {
             required_outer: &needed,
             order: match pair.join_type {
                 JoinType::Full | JoinType::Right => &[],
-                _ if sort_outer => order.as_slice(),
-                _ => outer.order.as_slice(),
+                _ => self.useful_join_order(pair, if sort_outer { &order } else { &outer.order }),
             },
         };
         if found.would_reject(&least) {
@@ -269,8 +299,8 @@ fn outer_sort_order(keys: &[(PathKey, Rc<Clause>)]) -> SmallVec<PathKey, 4> {
 }
 
 /// Returns the merge keys that match a prefix of `order`, in that order.
-fn keys_in_order(keys: &[(PathKey, Rc<Clause>)], order: &[PathKey]) -> Vec<(PathKey, Rc<Clause>)> {
-    let mut result = Vec::new();
+fn keys_in_order(keys: &[(PathKey, Rc<Clause>)], order: &[PathKey]) -> MergeKeys {
+    let mut result = MergeKeys::new();
     for have in order {
         let known = result.len();
         let matching = keys

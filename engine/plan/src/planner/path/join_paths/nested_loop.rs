@@ -12,7 +12,9 @@ const LOW_ROW_ESTIMATE: f64 = 5.0;
 struct InnerSide<'p> {
     path: &'p Rc<Path>,
     /// The join clauses that the inner path does not test itself.
-    remaining_clauses: Option<Vec<Rc<Clause>>>,
+    remaining_clauses: Option<ClauseList>,
+    /// The size of the join, if it is parameterized.
+    parameterized_size: Option<JoinSize>,
     cache_keys: Option<MemoizeCacheKeys>,
 }
 
@@ -32,9 +34,14 @@ impl LevelPlanner<'_, '_> {
         let can_hash =
             pair.methods.allows_hash_join && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
         let inners = pair.inner_paths.iter().chain(&material);
-        let mut sides =
-            Vec::from_iter(inners.map(|path| InnerSide { path, remaining_clauses: None, cache_keys: None }));
+        let mut sides = Vec::from_iter(inners.map(|path| InnerSide {
+            path,
+            remaining_clauses: None,
+            parameterized_size: None,
+            cache_keys: None,
+        }));
         for outer in pair.outer_paths.iter().filter(|outer| !outer.required_outer.overlaps(pair.inner)) {
+            let order = self.useful_join_order(pair, &outer.order);
             for side in &mut sides {
                 let inner = side.path;
                 // Every underestimate ends up as a single row. Hashing or materializing the inner side costs almost
@@ -52,7 +59,7 @@ impl LevelPlanner<'_, '_> {
                 {
                     continue;
                 }
-                self.try_nested_loop_path(pair, outer, side, found)?;
+                self.try_nested_loop_path(pair, (outer, order), side, found)?;
             }
         }
         Ok(())
@@ -90,7 +97,7 @@ impl LevelPlanner<'_, '_> {
     fn try_nested_loop_path(
         &self,
         pair: &JoinPair<'_>,
-        outer: &Rc<Path>,
+        (outer, order): (&Rc<Path>, &[PathKey]),
         side: &mut InnerSide<'_>,
         found: &mut CandidatePaths,
     ) -> PgResult<()> {
@@ -100,7 +107,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let rows =
-            if needed.is_empty() { pair.rows } else { self.parameterized_join_rows(pair, outer, plain)? };
+            if needed.is_empty() { pair.rows } else { self.parameterized_join_rows(pair, outer, side)? };
         let settings = self.builder.ctx.settings;
         // Each outer row after the first costs at least this much, for any inner side and even with a cache.
         let per_row = settings.cpu_tuple_cost.min(cost::rescan_cost(settings, plain).startup);
@@ -109,7 +116,7 @@ impl LevelPlanner<'_, '_> {
             total_cost: outer.total_cost + per_row * (outer.rows - 1.0).max(0.0),
             rows,
             required_outer: &needed,
-            order: &outer.order,
+            order,
         };
         if found.would_reject(&least) {
             return Ok(());
@@ -133,23 +140,29 @@ impl LevelPlanner<'_, '_> {
         found.add_unless_dominated(
             pair,
             &PathSummary { startup_cost: cost.startup, total_cost: cost.total, ..least },
-            || PathKind::NestLoop(self.join_path(pair, outer, inner, clauses.clone())),
+            || PathKind::NestLoop(self.join_path(pair, outer, inner, clauses.to_vec())),
         );
         Ok(())
     }
 
     /// Estimates the rows of a join whose inputs are parameterized.
-    fn parameterized_join_rows(&self, pair: &JoinPair<'_>, outer: &Path, inner: &Path) -> PgResult<f64> {
-        let rows = (outer.rows, inner.rows);
-        let tested = enforced_join_clauses(inner);
-        let clauses: Vec<Rc<Clause>> = pair
-            .clauses
-            .iter()
-            .chain(&pair.filter)
-            .filter(|clause| !tested.iter().any(|inside| Rc::ptr_eq(inside, clause)))
-            .cloned()
-            .collect();
-        Ok(self.join_rows(pair.join_type, rows, (pair.outer, pair.inner), &clauses)?.min(pair.rows))
+    fn parameterized_join_rows(
+        &self,
+        pair: &JoinPair<'_>,
+        outer: &Path,
+        side: &mut InnerSide<'_>,
+    ) -> PgResult<f64> {
+        let size = match side.parameterized_size {
+            Some(known) => known,
+            None => {
+                let tested = enforced_join_clauses(side.path);
+                let mut clauses = non_key_clauses(&pair.clauses, &tested);
+                clauses.extend(non_key_clauses(&pair.filter, &tested));
+                self.join_size(pair.join_type, side.path.rows, (pair.outer, pair.inner), &clauses)?
+            }
+        };
+        side.parameterized_size = Some(size);
+        Ok(size.rows(outer.rows).min(pair.rows))
     }
 }
 
