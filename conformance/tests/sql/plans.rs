@@ -161,3 +161,26 @@ fn values_are_computed_no_sooner_and_no_more_often_than_in_earlier_releases() {
     );
     assert_eq!(Vec::from_iter(output.lines()), ["100", "1"]);
 }
+
+#[test]
+fn excluding_one_value_needs_a_custom_plan_only_if_the_value_can_matter() {
+    let server = Server::start(&scratch_dir("plans-generic").join("data"));
+    server.psql(
+        "CREATE TABLE t AS SELECT g id, g % 100 spread, (g % 100 = 0)::int skewed FROM generate_series(1, 15000) g;
+         CREATE TABLE u AS TABLE t;
+         CREATE INDEX ON t (id);
+         CREATE INDEX ON u (id) WHERE spread <> 1;
+         ANALYZE",
+    );
+    for (rows, is_generic) in
+        [("t WHERE spread <> $1", true), ("t WHERE skewed <> $1", false), ("u WHERE spread <> $1", false)]
+    {
+        // A custom plan for NULL reads nothing, so it always wins a comparison of costs.
+        let executions = "EXECUTE s(NULL);".repeat(7);
+        let output = server.psql(&format!(
+            "PREPARE s(int) AS SELECT count(*) FROM {rows}; {executions}
+             SELECT generic_plans > 0 FROM pg_prepared_statements"
+        ));
+        assert_eq!(output.lines().last(), Some(if is_generic { "t" } else { "f" }), "{rows}");
+    }
+}

@@ -16,6 +16,8 @@ use std::rc::Rc;
 const PLANNING_COST_IN_ROWS: f64 = 500.0;
 /// The cost of a scan that takes about as long as planning a statement.
 const PLANNING_EQUIVALENT_COST: f64 = 50.0;
+/// The share of a table's rows that `<>` may remove without calling for another plan.
+const MAX_HARMLESS_EXCLUDED_SHARE: f64 = 0.25;
 
 impl LevelPlanner<'_, '_> {
     /// If a table's conditions have parameters, records which of its scans perform well for any parameter values.
@@ -25,13 +27,12 @@ impl LevelPlanner<'_, '_> {
         paths: &[Rc<Path>],
     ) -> PgResult<()> {
         let (base, settings) = (&self.base_rels[&range], self.builder.ctx.settings);
-        let is_open = |clause: &Rc<Clause>| has_parameter(&clause.expr);
         let whole_cost = base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost;
         let has_choice =
             self.from_rels.len() > 1 || whole_cost > PLANNING_EQUIVALENT_COST && !base.indexes.is_empty();
         if !matches!(base.kind, BaseRelKind::Table { .. })
             || !has_choice
-            || !base.restrictions.iter().chain(&base.join_clauses).any(is_open)
+            || !self.may_vary_with_parameters(range, base.restrictions.iter().chain(&base.join_clauses))?
         {
             return Ok(());
         }
@@ -41,6 +42,42 @@ impl LevelPlanner<'_, '_> {
         }
         self.builder.parameter_insensitive_scans.entry(range).or_default().extend(suitable);
         Ok(())
+    }
+
+    /// Whether the values of parameters could change the estimate of a table's conditions much, or let them use a
+    /// partial index.
+    fn may_vary_with_parameters<'c>(
+        &self,
+        range: usize,
+        clauses: impl IntoIterator<Item = &'c Rc<Clause>>,
+    ) -> PgResult<bool> {
+        let has_partial_index = self.base_rels[&range].indexes.iter().any(|index| index.predicate.is_some());
+        for clause in clauses.into_iter().filter(|clause| has_parameter(&clause.expr)) {
+            if has_partial_index || !self.excludes_few_rows(clause)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether a condition is like `id <> $1`, and is estimated to keep most rows whatever the value is.
+    fn excludes_few_rows(&self, clause: &Clause) -> PgResult<bool> {
+        let Some((call, operator)) = clause.operator_call() else { return Ok(false) };
+        let column = match (clause.left_relids.is_empty(), clause.right_relids.is_empty()) {
+            (false, true) => &call.args[0],
+            (true, false) => &call.args[1],
+            _ => return Ok(false),
+        };
+        let operator = self.builder.ctx.catalog.operator(operator)?;
+        if has_parameter(column)
+            || operator.is_none_or(|operator| operator.restrict_estimator.as_deref() != Some("neqsel"))
+        {
+            return Ok(false);
+        }
+        Ok(self.column_stat_data(column)?.and_then(|facts| facts.stats).is_none_or(|stats| {
+            let most_common = stats.most_common_values.first().map_or(0.0, |(_, share)| *share);
+            most_common <= MAX_HARMLESS_EXCLUDED_SHARE * (1.0 - stats.null_fraction)
+        }))
     }
 
     /// Whether a scan performs well for any parameter values. That is so if it reads few rows even in the worst case,
@@ -60,7 +97,7 @@ impl LevelPlanner<'_, '_> {
         };
         if !path.required_outer.is_empty() {
             // A filter with a parameter may be so selective that the join should have started from this table.
-            return Ok(!filter.iter().any(|clause| has_parameter(&clause.expr))
+            return Ok(!self.may_vary_with_parameters(range, filter)?
                 && self.worst_case_rows(range, index, conditions)? <= 1.0);
         }
         let streams = matches!(path.kind, PathKind::IndexScan { .. })
