@@ -210,3 +210,35 @@ fn the_work_of_adding_a_partition_does_not_grow_with_their_number() {
         assert!(many < few + few / 10, "{strategy}: {few} blocks, then {many}");
     }
 }
+
+#[test]
+fn brin_is_chosen_over_a_later_column_of_a_btree_only_if_it_is_correlated() {
+    let server = start("index-costs-brin");
+    server.psql(
+        "CREATE TABLE t AS SELECT g * 7 % 5000 k, g rising, g * 7919 % 20011 scattered, repeat('x', 200) filler
+         FROM generate_series(1, 20000) g;
+         CREATE INDEX by_tree ON t (k, rising, scattered);
+         CREATE INDEX by_ranges ON t USING brin (rising, scattered) WITH (pages_per_range = 32)",
+    );
+    server.psql("VACUUM ANALYZE t");
+    for (column, index) in [("rising", "by_ranges"), ("scattered", "by_tree")] {
+        let plan = server.psql(&format!(
+            "SET redoubt.executor = row; EXPLAIN SELECT count(*) FROM t WHERE {column} BETWEEN 100 AND 200"
+        ));
+        assert!(plan.contains(index), "{plan}");
+    }
+}
+
+#[test]
+fn a_long_list_uses_the_index_and_descends_about_once_for_each_leaf() {
+    let server = start("index-costs-list");
+    server.psql("CREATE TABLE t AS SELECT generate_series(1, 20000) id; CREATE INDEX ON t (id)");
+    server.psql("VACUUM ANALYZE t");
+    let list = Vec::from_iter((1..=1000).map(|at| (at * 13).to_string())).join(",");
+    let query = format!("SELECT count(*), sum(id) FROM t WHERE id IN ({list})");
+    let plan = server.psql(&format!("SET redoubt.executor = row; EXPLAIN {query}"));
+    assert!(plan.contains("t_id_idx"), "{plan}");
+    assert_index_agrees_with_table(&server, "", &query);
+    let blocks = blocks_accessed(&server, BY_INDEX, &query);
+    assert!(blocks < 1300, "{blocks} blocks");
+}

@@ -1,5 +1,5 @@
-//! Lets an insertion start at the leaf of the previous insertion. This helps with ascending keys, and with statements
-//! that modify rows in index order.
+//! Lets an insertion or a scan start at the leaf of the previous one. This helps with ascending keys, and with
+//! statements that read or modify rows in index order.
 
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
@@ -8,13 +8,13 @@ use crate::btree::BTree;
 use crate::btree::descend::FoundNode;
 use crate::btree::node::{FIRST_SLOT, Node};
 
-/// The leaf at which a caller's last insertion into a tree started. The hint may be arbitrarily stale, because it is
+/// The leaf at which a caller's last search of a tree ended. The hint may be arbitrarily stale, because it is
 /// validated against the leaf's own entries.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LeafHint {
     block: BlockNo,
-    /// Whether the last two insertions started at the same leaf. The hint is tried only in that case, so that
-    /// insertions of random keys do not waste time reading the wrong leaf.
+    /// Whether the last two searches ended at the same leaf. The hint is tried only in that case, so that
+    /// searches for random keys do not waste time reading the wrong leaf.
     hit_same_leaf_twice: bool,
 }
 

@@ -19,6 +19,7 @@ use redoubt_txn::IndexKeySet;
 
 use crate::btree::cleanup::MIN_DEAD_CANDIDATES;
 use crate::btree::descend::{FoundNode, right_sibling};
+use crate::btree::leaf_hint::LeafHint;
 use crate::btree::long_keys::{AUXILIARY_KEY_PREFIX, LONG_KEY_PREFIX_BYTES, truncated_key_prefix};
 use crate::btree::node::{FIRST_SLOT, NO_SIBLING, Node, is_key_less};
 use crate::btree::{BTree, MAX_ENTRY_BYTES, tid_bytes, write_full_key};
@@ -174,6 +175,8 @@ pub struct BTreeScan {
     last_long_key_head: Vec<u8>,
     /// Counts the right links followed since the scan started moving forward, to detect a cycle in a corrupt index.
     cycle_detector: CycleDetector,
+    /// The leaf at which the last range started. The values of a list, and often the keys of a join, come in order.
+    first_leaf_hint: LeafHint,
     read_ahead: ReadAhead,
 }
 
@@ -224,6 +227,7 @@ impl BTreeScan {
             unproductive_dead_row_checks: 0,
             last_long_key_head: Vec::new(),
             cycle_detector: CycleDetector::default(),
+            first_leaf_hint: LeafHint::default(),
             read_ahead: ReadAhead::default(),
         }
     }
@@ -265,6 +269,7 @@ impl BTreeScan {
     #[inline]
     pub fn reset(&mut self, max_retained_bytes: usize) {
         (self.dead_checks_to_skip, self.unproductive_dead_row_checks) = (0, 0);
+        self.first_leaf_hint = LeafHint::default();
         if self.batch.allocated_bytes() + self.range.allocated_bytes() > max_retained_bytes {
             *self = Self::new(self.tree.clone(), KeyRange::all());
         }
@@ -494,7 +499,12 @@ impl BTreeScan {
                 self.load_batch_forward(self.tree.find_node(&after, 0)?, Some(&after))
             }
             (Direction::Forward, None) => {
-                let found = self.tree.find_node(self.range.low.as_deref().unwrap_or(&[]), 0)?;
+                let low = self.range.low.as_deref().unwrap_or(&[]);
+                // On a reader, replay may recycle a leaf in spite of the scan's snapshot.
+                let found = match self.tree.pool().is_replaying() {
+                    true => self.tree.find_node(low, 0)?,
+                    false => self.tree.find_with_hint(low, &mut self.first_leaf_hint)?,
+                };
                 self.load_batch_forward(found, None)
             }
             (Direction::Backward, Some(before)) => self.load_batch_backward(Some(&before)),

@@ -18,6 +18,10 @@ pub struct ElementSet {
     type_oid: Oid,
     /// The hash and index of each non-NULL element, sorted.
     hashes: Vec<(u64, usize)>,
+    /// Where each bucket starts in `hashes`, and where the last ends. A bucket has the hashes with the same top bits.
+    bucket_starts: Vec<u32>,
+    /// The number of a hash's bits below those that choose its bucket.
+    bucket_shift: u32,
 }
 
 impl ElementSet {
@@ -29,14 +33,23 @@ impl ElementSet {
         let present = array.elems.iter().enumerate().filter(|(_, element)| !element.is_null());
         let mut hashes: Vec<_> = present.map(|(at, element)| (hash_element(type_oid, element), at)).collect();
         hashes.sort_unstable();
-        Some(ElementSet { type_oid, hashes })
+        let bucket_bits = array.elems.len().ilog2() + 1;
+        let bucket_shift = u64::BITS - bucket_bits;
+        let mut bucket_starts = Vec::with_capacity((1 << bucket_bits) + 1);
+        for ((hash, _), at) in hashes.iter().zip(0..) {
+            bucket_starts.resize((hash >> bucket_shift) as usize + 1, at);
+        }
+        bucket_starts.resize((1 << bucket_bits) + 1, hashes.len() as u32);
+        Some(ElementSet { type_oid, hashes, bucket_starts, bucket_shift })
     }
 
     /// Returns the indices of the elements that may equal a value.
     fn candidate_indices(&self, value: &Datum) -> impl Iterator<Item = usize> {
         let wanted = hash_element(self.type_oid, value);
-        let first = self.hashes.partition_point(|(hash, _)| *hash < wanted);
-        self.hashes[first..].iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, at)| *at)
+        let at = (wanted >> self.bucket_shift) as usize;
+        let bucket = &self.hashes[self.bucket_starts[at] as usize..self.bucket_starts[at + 1] as usize];
+        let first = bucket.partition_point(|(hash, _)| *hash < wanted);
+        bucket[first..].iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, at)| *at)
     }
 }
 

@@ -11,6 +11,9 @@ use crate::heap::Direction;
 use redoubt_functions::key::KeyLayout;
 use std::ops::Bound;
 
+/// The length up to which a run of entries with the same earlier columns is tested entry by entry.
+const MAX_ENTRIES_TESTED_SINGLY: usize = 8;
+
 /// The condition on one index column. A scan's filter has one `ColumnFilter` for each column, up to the last column
 /// with a condition.
 pub struct ColumnFilter {
@@ -85,8 +88,18 @@ impl BTreeScan {
         let prefix = &key[..start];
         let (bytes, entries) = (&self.batch.bytes, &self.batch.spans);
         let following = &entries[self.next_in_batch..];
-        // If the earlier columns have many values, the next entry usually has other ones, and cannot be skipped.
-        if following.first().is_some_and(|entry| !bytes[entry.key.clone()].starts_with(prefix)) {
+        // Where few entries share the earlier columns, testing each is cheaper than computing a key to resume at.
+        let is_in_short_run = |at: usize, prefix: &[u8]| {
+            let later = &entries[(at + MAX_ENTRIES_TESTED_SINGLY).min(entries.len() - 1)];
+            !bytes[later.key.clone()].starts_with(prefix)
+        };
+        if is_in_short_run(self.next_in_batch, prefix) {
+            let fails_in_short_run = |at: &usize| {
+                let key = &bytes[entries[*at].key.clone()];
+                find_failing_column(filter, key, is_forward)
+                    .is_some_and(|(start, _)| is_in_short_run(*at, &key[..start]))
+            };
+            self.next_in_batch += (self.next_in_batch..entries.len()).take_while(fails_in_short_run).count();
             return SkipAction::WithinBatch;
         }
         let within = |bound: &Option<Vec<u8>>| [prefix, bound.as_deref().unwrap_or_default()].concat();

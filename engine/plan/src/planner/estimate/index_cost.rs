@@ -15,6 +15,8 @@ use std::rc::Rc;
 
 /// CPU cost of visiting an index page, in operators (PostgreSQL's `DEFAULT_PAGE_CPU_MULTIPLIER`).
 const PAGE_CPU_MULTIPLIER: f64 = 50.0;
+/// The number of searches up to which each is costed as a descent from the root, however small the index is.
+const SHORT_LIST_SEARCHES: f64 = 100.0;
 
 /// The part of an index scan's cost that is spent in the index, with the index's selectivity and correlation.
 pub(crate) struct IndexCost {
@@ -117,14 +119,17 @@ impl LevelPlanner<'_, '_> {
                 });
             }
         };
+        // The searches of a long list are in key order, so most of them find their leaf without a descent.
+        let descents =
+            if index.is_ordered() { scans.min(index_pages.max(SHORT_LIST_SEARCHES)) } else { scans };
         if index_tuples > 1.0 {
             let descent = index_tuples.log2().ceil() * settings.cpu_operator_cost;
             startup += descent;
-            total += scans * descent;
+            total += descents * descent;
         }
         let descent = f64::from(index.height + 1) * PAGE_CPU_MULTIPLIER * settings.cpu_operator_cost;
         startup += descent;
-        total += scans * descent;
+        total += descents * descent;
         Ok(IndexCost { startup_cost: startup, total_cost: total, selectivity, correlation })
     }
 
@@ -238,6 +243,20 @@ fn brin_cost(
     (pages_per_range, selectivity): (u32, f64),
 ) -> PgResult<IndexCost> {
     let settings = builder.ctx.settings;
+    let correlation = brin_correlation(builder, base, index, conditions)?;
+    let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
+    let matching = ((ranges * selectivity).ceil() / correlation).min(ranges);
+    let total = f64::from(index.pages) * settings.random_page_cost + ranges * settings.cpu_index_tuple_cost;
+    Ok(IndexCost { startup_cost: total, total_cost: total, selectivity: matching / ranges, correlation })
+}
+
+/// The highest correlation with the table's order among the columns that a BRIN index is searched by. It is positive.
+pub(crate) fn brin_correlation(
+    builder: &Builder<'_>,
+    base: &BaseRel,
+    index: &IndexInfo,
+    conditions: &[IndexClause],
+) -> PgResult<f64> {
     let mut correlation = f64::EPSILON;
     for attno in
         conditions.iter().map(|condition| index.columns[condition.column].attno).filter(|attno| *attno > 0)
@@ -246,10 +265,7 @@ fn brin_cost(
             column_statistics(builder, base.rt_index, attno, false)?.and_then(|stats| stats.correlation);
         correlation = correlation.max(known.unwrap_or(0.0).abs());
     }
-    let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
-    let matching = ((ranges * selectivity).ceil() / correlation).min(ranges);
-    let total = f64::from(index.pages) * settings.random_page_cost + ranges * settings.cpu_index_tuple_cost;
-    Ok(IndexCost { startup_cost: total, total_cost: total, selectivity: matching / ranges, correlation })
+    Ok(correlation)
 }
 
 /// Returns the number of keys looked up in a GIN index, or `None` if the keys of the conditions do not narrow the

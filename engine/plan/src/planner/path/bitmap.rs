@@ -12,7 +12,7 @@ use crate::metadata::{IndexForm, IndexInfo};
 use crate::planner::conditions::clause::{Clause, split_conjuncts};
 use crate::planner::conditions::implication::implies;
 use crate::planner::estimate::cost::{clamp_rows, exprs_cost};
-use crate::planner::estimate::index_cost::pages_fetched;
+use crate::planner::estimate::index_cost::{brin_correlation, pages_fetched};
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, Path, PathKind};
 use crate::planner::relset::RelSet;
@@ -271,11 +271,22 @@ impl LevelPlanner<'_, '_> {
         let tuples = clamp_rows(bitmap.selectivity * base.tuples);
         let table = base.pages.max(1.0);
         // A single scan reads each page at most once. Repeated scans find some pages in the cache.
-        let pages = match loops > 1.0 {
+        let mut pages = match loops > 1.0 {
             true => (pages_fetched(settings, tuples * loops, table, 0.0, self.total_table_pages()) / loops)
                 .min(table),
             false => ((2.0 * table * tuples) / (2.0 * table + tuples)).min(table).ceil(),
         };
+        // The rows that BRIN finds fill whole pages. That is trusted only as far as the column follows the table's
+        // order, because a few stray values make many more block ranges match.
+        if let BitmapKind::Index { index, conditions } = &bitmap.kind
+            && matches!(index.form, IndexForm::Brin(_))
+        {
+            let (filled, correlation) = (
+                (bitmap.selectivity * table).ceil(),
+                brin_correlation(self.builder, base, index, conditions)?,
+            );
+            pages -= correlation * correlation * (pages - filled).max(0.0);
+        }
         let (random, sequential) = (settings.random_page_cost, settings.seq_page_cost);
         let per_page =
             if pages >= 2.0 { random - (random - sequential) * (pages / table).sqrt() } else { random };
