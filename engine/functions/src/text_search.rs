@@ -14,6 +14,7 @@ pub(crate) mod rank;
 pub(crate) mod rewrite;
 mod selectivity;
 mod snowball;
+mod stem_cache;
 pub(crate) mod text;
 mod thesaurus;
 pub(crate) mod to_tsquery;

@@ -5,6 +5,7 @@
 //! on that language's Snowball test vocabulary. Where neither does, a function here makes up the difference.
 
 use super::TextSearchVersion;
+use super::stem_cache::cached_stem;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use rust_stemmers::{self as older, Algorithm as Older};
@@ -73,6 +74,16 @@ impl Stemmer {
 
     /// Returns the stem of a lower-case word, or the word itself if the stem would be empty.
     pub(crate) fn stem(self, word: String) -> String {
+        // No function has an address as low as the languages' numbers.
+        let id = match self {
+            Stemmer::OlderSnowball(language) => 2 * language as usize + 1,
+            Stemmer::NewerSnowball(language) => 2 * language as usize + 2,
+            Stemmer::Adjusted(stem) => stem as usize,
+        };
+        cached_stem(id, word, |word| self.compute_stem(word))
+    }
+
+    fn compute_stem(self, word: String) -> String {
         let stem = match self {
             Stemmer::Adjusted(stem) => stem(&word).into(),
             Stemmer::OlderSnowball(language) => older::Stemmer::create(language).stem(&word),

@@ -19,6 +19,10 @@ use std::sync::Arc;
 pub const DEFAULT_PARSER_OID: Oid = 3722;
 /// The maximum number of positions recorded per lexeme: one less than a `tsvector` can hold, as in PostgreSQL.
 const MAX_POSITIONS: usize = 255;
+/// The length of a word with its space, by which the number of a text's lexemes is estimated.
+const TYPICAL_WORD_BYTES: usize = 6;
+/// The highest such estimate. Long texts repeat their words.
+const MAX_EXPECTED_LEXEMES: usize = 400;
 
 /// A configuration's rows of `pg_ts_config_map`, in their order: token type and dictionary.
 pub type TsMapping = Vec<(i32, Oid)>;
@@ -162,7 +166,9 @@ pub fn texts_to_tsvector(
     leave_gaps: bool,
 ) -> PgResult<TsVector> {
     let mut reader = DocumentTokenizer::new(ctx, config)?;
-    let mut found: std::collections::HashMap<String, Positions> = Default::default();
+    let text_bytes: usize = texts.iter().map(|text| text.as_ref().len()).sum();
+    let expected = (text_bytes / TYPICAL_WORD_BYTES).min(MAX_EXPECTED_LEXEMES);
+    let mut found = std::collections::HashMap::<String, Positions>::with_capacity(expected);
     for text in texts {
         let mut has_lexemes = false;
         reader.read_tokens(text.as_ref(), |token| {
