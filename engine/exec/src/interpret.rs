@@ -156,6 +156,7 @@ pub(crate) fn run_infallible_steps(steps: &[Step], mut at: usize, frame: &mut [D
                 put!(frame[out.index()], Bool, holds);
             }
             Step::Field { arg, field, ty, out } if row::try_copy_field(frame, arg, field, ty, out) => {}
+            Step::Subscript(ref op) if array::try_copy_element(frame, op) => {}
             _ => break,
         }
         at = next;

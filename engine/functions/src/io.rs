@@ -208,7 +208,9 @@ pub fn output_text<'a>(datum: &'a Datum, type_oid: Oid, env: &dyn Env) -> PgResu
     if is_raw_string_type(type_oid) {
         return datum.as_str().map(Cow::Borrowed);
     }
-    let mut out = Vec::with_capacity(64);
+    // The text of a document is about as long as its stored form.
+    let document_bytes = if let Datum::Jsonb(value) = datum { value.as_bytes().len().min(4096) } else { 0 };
+    let mut out = Vec::with_capacity(64 + document_bytes);
     output(datum, type_oid, env, &mut out)?;
     into_string(out).map(Cow::Owned)
 }

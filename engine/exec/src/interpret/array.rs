@@ -51,6 +51,18 @@ pub fn make_array(elements: &[Datum], element_type: u32, multidim: bool) -> PgRe
     Ok(Datum::Array(Arc::new(ArrayValue::with_dims(element_type, &dims, elems)?)))
 }
 
+/// Copies `a[i]` if the array has that element. Otherwise does nothing and returns false.
+#[inline(never)]
+pub(super) fn try_copy_element(frame: &mut [Datum], op: &SubscriptOp) -> bool {
+    let ([(None, Some(index))], false) = (&op.indexes[..], op.slice) else { return false };
+    let Ok([Datum::Array(array), Datum::Int4(index), out]) =
+        frame.get_disjoint_mut([op.container.index(), index.index(), op.out.index()])
+    else {
+        return false;
+    };
+    array.get(&[*index]).map(|element| out.set_to_clone(element)).is_some()
+}
+
 /// Evaluates `a[i]` or `a[i:j]`.
 ///
 /// # Errors

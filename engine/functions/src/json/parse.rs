@@ -209,7 +209,8 @@ impl<'a> Parser<'a> {
     #[recursive::recursive]
     fn parse_object(&mut self, start: usize, depth: usize) -> PgResult<Node<'a>> {
         self.advance()?;
-        let mut members = Vec::new();
+        // The outermost object usually has the most members.
+        let mut members = Vec::with_capacity(if depth == 0 { 12 } else { 0 });
         match self.token {
             Token::ObjectEnd => {}
             Token::String => {

@@ -146,16 +146,42 @@ fn follow_keys<'a>(path: &JsonPath, document: &Jsonb<'a>) -> Option<Option<Jsonb
     if !keys.iter().all(|step| matches!(step, Step::Key(_))) {
         return None;
     }
-    let mut value = document.container()?;
+    nested_member(document.container()?, keys).filter(|member| member.is_some() || path.is_lax)
+}
+
+/// Follows keys through nested objects, to a member or to none. Returns `None` if it meets another kind of step or
+/// value.
+#[inline]
+fn nested_member<'a>(mut value: JsonbRef<'a>, keys: &[Step]) -> Option<Option<JsonbRef<'a>>> {
     for step in keys {
         let (Step::Key(key), true) = (step, value.is_object()) else { return None };
-        let Some(member) = value.member(key) else { return path.is_lax.then_some(None) };
+        let Some(member) = value.member(key) else { return Some(None) };
         value = member;
     }
     Some(Some(value))
 }
 
 impl<'a> Evaluation<'a, '_> {
+    /// Returns the value of an operand that is a literal, or a path such as `@.a.b` that leads to one scalar. Returns
+    /// `None` if the operand must be evaluated in full.
+    #[inline]
+    pub(crate) fn plain_scalar<'s>(&'s self, operand: &'s StepChain) -> Option<Jsonb<'s>> {
+        let (start, keys) = match &operand.0[..] {
+            [Step::Number(number)] => return Some(Jsonb::Number(number.clone())),
+            [Step::String(text)] => return Some(Jsonb::String(text)),
+            [Step::Bool(truth)] => return Some(Jsonb::Bool(*truth)),
+            [Step::CurrentItem, keys @ ..] => (&self.current_item, keys),
+            [Step::Root, keys @ ..] => (&self.root, keys),
+            _ => return None,
+        };
+        match start.container() {
+            Some(container) => {
+                nested_member(container, keys)?.filter(|found| found.is_scalar()).map(JsonbRef::view)
+            }
+            None => (keys.is_empty() && start.datetime().is_none()).then(|| start.value().into_owned()),
+        }
+    }
+
     pub(crate) fn execute(
         &mut self,
         steps: &'a [Step],

@@ -96,7 +96,7 @@ impl<'a> Item<'a> {
     }
 
     #[inline]
-    fn container(&self) -> Option<JsonbRef<'_>> {
+    pub(crate) fn container(&self) -> Option<JsonbRef<'_>> {
         match &self.value {
             ItemValue::Borrowed(value) => value.container(),
             ItemValue::Owned(value) => Some(value.root()).filter(|root| !root.is_scalar()),

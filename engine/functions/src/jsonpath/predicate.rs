@@ -36,6 +36,14 @@ impl<'a> Evaluation<'a, '_> {
             Step::Unary(UnaryOp::IsUnknown, operand) => Some(truth_of(self, operand)?.is_none()),
             Step::Unary(UnaryOp::Exists, operand) => self.exists(operand, item)?,
             Step::Binary(operator, left, right) => {
+                if let Some(left) = self.plain_scalar(left)
+                    && let Some(right) = self.plain_scalar(right)
+                {
+                    return Ok(match operator {
+                        BinaryOp::StartsWith => starts_with(&left, &right),
+                        _ => compare(*operator, &left, &right),
+                    });
+                }
                 let unwrap_right = *operator != BinaryOp::StartsWith;
                 let (mut lefts, mut rights) = (Items::new(), Items::new());
                 if suppress_error(self.eval_operand(left, item, true, &mut lefts))?.is_none()

@@ -33,7 +33,12 @@ impl Machine<'_> {
         let is_array = matches!(self.values[target.slot], Datum::Array(_));
         let places = match &target.path[..] {
             [AssignmentPathStep::Subscript { slice: false, upper: Some(index), .. }] if is_array => {
-                &[ResolvedTargetStep::Element(vec![self.evaluate_subscript(index)?])][..]
+                let subscript = self.evaluate_subscript(index)?;
+                if let Some(element) = self.element_for_scalar(target.slot, ty, subscript, &value) {
+                    element.set(value.datum);
+                    return Ok(());
+                }
+                &[ResolvedTargetStep::Element(vec![subscript])][..]
             }
             [AssignmentPathStep::Field(name)] => &[ResolvedTargetStep::Field(name.clone())][..],
             path => &self.resolve_steps(path, target.slot)?[..],
@@ -48,6 +53,26 @@ impl Machine<'_> {
         value.check_nesting()?;
         self.values[target.slot].set(value);
         result
+    }
+
+    /// Returns an existing element of the array variable of type `ty`, if `value` can replace it without a cast, a
+    /// check or a copy of the array.
+    #[inline]
+    fn element_for_scalar(
+        &mut self,
+        slot: Slot,
+        ty: ColumnType,
+        subscript: i32,
+        value: &TypedValue,
+    ) -> Option<&mut Datum> {
+        let Datum::Array(array) = &mut self.values[slot] else { return None };
+        let is_plain = is_built_in(ty.type_oid)
+            && ty.typmod < 0
+            && value.ty.type_oid == array.elem_type
+            && !matches!(value.datum, Datum::Record(_) | Datum::Array(_));
+        let ([dimension], true) = (&array.dims[..], is_plain) else { return None };
+        let at = usize::try_from(i64::from(subscript) - i64::from(dimension.lower_bound)).ok()?;
+        Arc::get_mut(array)?.elems.get_mut(at)
     }
 
     /// Executes `x := array_append(x, element)` without copying the array. Returns false for any other assignment.

@@ -178,7 +178,17 @@ impl Machine<'_> {
 
     /// Evaluates an expression as an integer. Returns `None` for NULL.
     pub fn eval_integer(&mut self, expression: &super::expression::Expression) -> PgResult<Option<i32>> {
-        let value = self.evaluate(expression)?;
+        let value = if self.is_program_verified(expression.program_index)? {
+            let (output, ty) = self
+                .run_verified_program(expression.program_index)
+                .map_err(|error| expression.annotate_program_error(error))?;
+            if let (Datum::Int4(value), types::INT4) = (&self.values[output], ty.type_oid) {
+                return Ok(Some(*value));
+            }
+            self.take_output((output, ty))
+        } else {
+            self.evaluate_slow_path(expression)?
+        };
         match self.cast(value.datum, value.ty, (types::INT4, -1))? {
             Datum::Int4(value) => Ok(Some(value)),
             _ => Ok(None),

@@ -9,17 +9,25 @@ use std::sync::LazyLock;
 static DEFINITIONS_IN_18: LazyLock<Vec<Definition>> =
     LazyLock::new(|| ALL.iter().copied().map(definition_in_18).collect());
 
-/// The parameters grouped by the length of their name in any version, so that a lookup compares only a few.
-static PARAMETERS_BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(|| {
-    let mut lists: Vec<Vec<Parameter>> = Vec::new();
-    for parameter in ALL {
-        for version in PostgresVersion::ALL.iter() {
-            let length = parameter.definition_in_version(*version).name.len();
-            lists.resize_with(lists.len().max(length + 1), Vec::new);
-            lists[length].push(*parameter);
+/// A name of a parameter, with the first version that uses it.
+struct ParameterName {
+    name: &'static str,
+    since: PostgresVersion,
+    parameter: Parameter,
+}
+
+/// The names of all versions, grouped by their length, so that a lookup compares only a few.
+static NAMES_BY_LENGTH: LazyLock<Vec<Vec<ParameterName>>> = LazyLock::new(|| {
+    let mut lists: Vec<Vec<ParameterName>> = Vec::new();
+    for since in PostgresVersion::ALL {
+        for &parameter in ALL {
+            let name = parameter.definition_in_version(since).name;
+            lists.resize_with(lists.len().max(name.len() + 1), Vec::new);
+            if !lists[name.len()].iter().any(|known| known.name == name) {
+                lists[name.len()].push(ParameterName { name, since, parameter });
+            }
         }
     }
-    lists.iter_mut().for_each(Vec::dedup);
     lists
 });
 
@@ -46,17 +54,11 @@ impl Parameter {
     /// Looks up a parameter by name in a PostgreSQL version. A renamed parameter is also found by its original name,
     /// which may be stored in the settings of functions, roles and databases.
     pub(super) fn by_name_in_version(version: PostgresVersion, name: &str) -> Option<Parameter> {
-        let candidates = PARAMETERS_BY_NAME_LENGTH.get(name.len())?;
-        let find = |version| {
-            candidates
-                .iter()
-                .copied()
-                .find(|one| one.definition_in_version(version).name.eq_ignore_ascii_case(name))
-        };
-        let first = PostgresVersion::ALL[0];
-        find(first)
-            .or_else(|| (version != first).then(|| find(version))?)
-            .filter(|found| found.exists_in_version(version))
+        let initial = name.as_bytes().first()?.to_ascii_lowercase();
+        let found = NAMES_BY_LENGTH.get(name.len())?.iter().find(|known| {
+            known.name.as_bytes()[0].to_ascii_lowercase() == initial && known.name.eq_ignore_ascii_case(name)
+        })?;
+        (found.since <= version && found.parameter.exists_in_version(version)).then_some(found.parameter)
     }
 }
 

@@ -394,9 +394,10 @@ impl Builder<'_> {
     }
 
     /// Rewrites an expression that refers to its table as range-table entry 0 so that it refers to entry `range`
-    /// instead, and constant-folds it.
+    /// instead, inlines built-in SQL functions, and folds constants.
     pub(crate) fn rebind_to_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
         let mut expr = expr.clone();
+        crate::planner::prep::expand::expand_sql_calls_over_row(&mut expr, self.ctx)?;
         self.redirect_range_references(&mut expr, 0, range);
         self.fold(&mut expr)?;
         Ok(expr)

@@ -9,11 +9,12 @@
 use crate::builder::Builder;
 use crate::metadata::{PlannerContext, SqlBody};
 use crate::planner::inspect;
-use redoubt_analyze::properties;
+use redoubt_analyze::properties::{self, Volatility};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit::{self, replace_param_with_argument};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
+use redoubt_version::is_built_in;
 
 /// The maximum nesting depth of inlined calls. Inlining can copy a call's arguments, and deeper nesting would multiply
 /// the copies, so the outer calls are not inlined.
@@ -21,35 +22,57 @@ const MAX_INLINING_DEPTH: usize = 6;
 
 /// Inlines the calls of built-in SQL-language functions in a statement. This runs before all other rewrites.
 pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
-    let mut failure = None;
+    let mut result = Ok(());
     visit::rewrite_query(query, 0, &mut |node, _| {
-        if failure.is_none()
-            && let Expr::Call(call) = node
-            && call.function.is_none()
-            && !call.returns_set
-        {
-            match inline_call(call, ctx) {
-                // The walk continues into the replacement.
-                Ok(Some(expanded)) => *node = expanded,
-                Ok(None) => {}
-                Err(error) => failure = Some(error),
-            }
+        if result.is_ok() {
+            result = expand_node(node, true, ctx);
         }
-        failure.is_none()
+        result.is_ok()
     });
-    failure.map_or(Ok(()), Err)
+    result
 }
 
-fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
+/// Inlines calls in an expression over one row, such as a constraint, an index's key or an expression of PL/pgSQL. No
+/// subquery can run there. Its privileges are not checked again either, so a call stays if it may have an effect or
+/// reach a user's cast.
+pub(crate) fn expand_sql_calls_over_row(expr: &mut Expr, ctx: &PlannerContext<'_>) -> PgResult<()> {
+    let mut result = Ok(());
+    visit::rewrite(expr, 0, &mut |node, _| {
+        if let Expr::Call(call) = node
+            && call.properties.volatility != Volatility::Volatile
+            && call.args.iter().all(|arg| is_built_in(arg.ty().type_oid))
+            && result.is_ok()
+        {
+            result = expand_node(node, false, ctx);
+        }
+        result.is_ok()
+    });
+    result
+}
+
+/// Replaces a node by its function's body, if it is a call that can be inlined. The caller's walk continues into the
+/// replacement.
+fn expand_node(node: &mut Expr, allows_subquery: bool, ctx: &PlannerContext<'_>) -> PgResult<()> {
+    if let Expr::Call(call) = node
+        && call.function.is_none()
+        && !call.returns_set
+        && let Some(expanded) = inline_call(call, allows_subquery, ctx)?
+    {
+        *node = expanded;
+    }
+    Ok(())
+}
+
+fn inline_call(call: &Call, allows_subquery: bool, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     redoubt_functions::interrupts::check_periodically()?;
     let types: Vec<_> = call.args.iter().map(|arg| arg.ty().type_oid).collect();
     let Some(body) = ctx.catalog.sql_body(call.proc_oid, &types)? else { return Ok(None) };
     let simple = body.query.is_single_expression();
-    if !can_substitute_arguments(call, &body, simple) {
-        return Ok(None);
-    }
     let needs_guard =
         body.strict && !(simple && is_strict_in_parameters(&body.query.target_list[0].expr, call.args.len()));
+    if !(simple || allows_subquery) || !can_substitute_arguments(call, &body, simple, needs_guard) {
+        return Ok(None);
+    }
     // A set-returning call must not be moved into a CASE or another query.
     if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
         return Ok(None);
@@ -123,7 +146,7 @@ fn parameter_use_counts(call: &Call, body: &SqlBody) -> Vec<usize> {
 /// Whether a call's arguments can be substituted into the function's body. A volatile argument must be evaluated
 /// exactly once. An argument that contains a subquery, or would end up inside one, is substituted only if its meaning
 /// is certain to stay the same.
-fn can_substitute_arguments(call: &Call, body: &SqlBody, simple: bool) -> bool {
+fn can_substitute_arguments(call: &Call, body: &SqlBody, simple: bool, needs_guard: bool) -> bool {
     call.args.iter().zip(parameter_use_counts(call, body)).all(|(arg, uses)| {
         let volatile = properties::is_volatile(arg);
         let nested = visit::any_node(arg, &mut |node, _| {
@@ -132,7 +155,7 @@ fn can_substitute_arguments(call: &Call, body: &SqlBody, simple: bool) -> bool {
                 Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::WindowFunc(_)
             )
         });
-        (!volatile || (simple && uses == 1 && !body.strict)) && (!nested || (simple && uses <= 1))
+        (!volatile || (simple && uses == 1 && !needs_guard)) && (!nested || (simple && uses <= 1))
     })
 }
 
