@@ -304,7 +304,7 @@ impl PastPrivileges {
         let was_public = !public_privileges(AclObjectKind::Function, then.proacl.as_ref()).is_empty();
         let is_granted = self.functions.get(&then.oid).copied();
         // Functions like those of `amcheck` read any table's pages, and have no other check than EXECUTE.
-        let may_read_pages = !was_public && then.is_native() && then.provolatile != 'i';
+        let may_read_pages = !was_public && then.is_native() && !then.properties().is_immutable();
         let may_execute = is_granted.unwrap_or(was_public || self.roles.contains(&then.proowner));
         (may_read_pages || !may_execute).then(Acl::default)
     }
