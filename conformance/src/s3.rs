@@ -209,7 +209,7 @@ impl S3Server {
         write!(filer, "{method} /buckets/backups/{key} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len())?;
         filer.write_all(body)?;
         let head = read_http_head(&filer)?;
-        filer.read_to_end(&mut answer)?;
+        filer.take(content_length(&head)).read_to_end(&mut answer)?;
         if head.starts_with("HTTP/1.0 2") { Ok(answer) } else { Err(io::Error::other(head)) }
     }
 }
@@ -232,20 +232,28 @@ fn read_http_head(mut stream: &TcpStream) -> io::Result<String> {
     Ok(head)
 }
 
+fn content_length(head: &str) -> u64 {
+    head.to_lowercase()
+        .lines()
+        .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+        .unwrap_or(0)
+}
+
 /// Proxies one request and its response, injecting the fault that the current proxy mode selects.
-fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> io::Result<u64> {
+///
+/// SeaweedFS sometimes leaves a connection open after its response, so no client may have to wait for that to close.
+fn proxy_request(mut client: &TcpStream, port: u16, shared_mode: &Mutex<ProxyMode>) -> io::Result<u64> {
     let head = read_http_head(client)?;
-    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-    let mut body = vec![0; length.unwrap_or(0)];
+    let mut body = vec![0; content_length(&head) as usize];
     client.read_exact(&mut body)?;
     let request = head.lines().next().unwrap_or("");
-    let state = || link.lock().expect("no panic");
-    hold_request(request, link);
+    let state = || shared_mode.lock().expect("no panic");
+    hold_request(request, shared_mode);
     if let ProxyMode::FailNext(left @ 1.., status) = &mut *state() {
         *left -= 1;
         return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
     }
-    let (link, is_upload) = (*link.lock().expect("no panic"), head.starts_with("PUT"));
+    let (link, is_upload) = (*state(), head.starts_with("PUT"));
     match link {
         ProxyMode::HighLatency => thread::park_timeout(Duration::from_millis(50)),
         ProxyMode::SlowLogUploads if is_upload && request.contains("/log/") => {
@@ -294,8 +302,8 @@ fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> 
     match link {
         ProxyMode::TruncateUploads if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
         ProxyMode::ForgetCompletedUploads if is_completion(request) => answer_not_found(server, client),
-        ProxyMode::DropUploadResponses if is_upload => io::copy(&mut server, &mut io::sink()),
-        ProxyMode::CountTraffic(_) => forward_and_count(server, client, body.len(), &mut state()),
+        ProxyMode::DropUploadResponses if is_upload => read_http_head(&server).map(|_| 0),
+        ProxyMode::CountTraffic(_) => forward_and_count(server, client, body.len(), shared_mode),
         ProxyMode::TruncateResponses => io::copy(&mut server.take(4096), &mut client),
         ProxyMode::StallImageDownloads if request.contains("/images/") && !head.contains("\nrange:") => {
             io::copy(&mut server.take(4096), &mut client)?;
@@ -347,20 +355,27 @@ fn gather_requests(link: &Mutex<ProxyMode>) {
     count(-1);
 }
 
-/// Forwards a response and counts the traffic. The proxy mode's lock is held meanwhile, so a response is always counted
-/// by the time the test can read the counters.
+/// Forwards a response, and counts each part of it before the client can see it.
 fn forward_and_count(
     mut server: TcpStream,
     mut client: &TcpStream,
     sent_bytes: usize,
-    link: &mut ProxyMode,
+    link: &Mutex<ProxyMode>,
 ) -> io::Result<u64> {
-    let answer_bytes = io::copy(&mut server, &mut client)?;
-    if let ProxyMode::CountTraffic(traffic) = link {
-        traffic.requests += 1;
-        traffic.bytes += sent_bytes as u64 + answer_bytes;
+    let count = |requests, bytes: usize| {
+        if let ProxyMode::CountTraffic(traffic) = &mut *link.lock().expect("no panic") {
+            traffic.requests += requests;
+            traffic.bytes += bytes as u64;
+        }
+    };
+    count(1, sent_bytes);
+    let (mut part, mut forwarded) = (vec![0; 1 << 16], 0);
+    while let length @ 1.. = server.read(&mut part)? {
+        count(0, length);
+        client.write_all(&part[..length])?;
+        forwarded += length as u64;
     }
-    Ok(answer_bytes)
+    Ok(forwarded)
 }
 
 fn is_completion(request: &str) -> bool {
@@ -368,7 +383,7 @@ fn is_completion(request: &str) -> bool {
 }
 
 /// Waits for the store's response, and sends the client another.
-fn answer_not_found(mut server: TcpStream, mut client: &TcpStream) -> io::Result<u64> {
-    io::copy(&mut server, &mut io::sink())?;
+fn answer_not_found(server: TcpStream, mut client: &TcpStream) -> io::Result<u64> {
+    read_http_head(&server)?;
     write!(client, "HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n").map(|()| 0)
 }
