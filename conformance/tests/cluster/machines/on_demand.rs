@@ -198,6 +198,8 @@ fn a_damaged_archive_head_retained_by_a_clone_is_rebuilt_only_once() {
     site.run_shell("truncate -c -s 1 old/archive/*/head/*/{changes,images}/*").expect("damaged");
     set_and_reload(&old, "redoubt.archive_scrub_rate = '1GB'");
     set_and_reload(&old, "redoubt.archive_retention = '5min'");
+    // Until the first pass has removed the damaged head, that head may gain checkpoints.
+    wait("the first pass is over", || passes() >= 2);
     let mut sound = String::new();
     wait("it is made again", || {
         sound = checkpoint();
