@@ -63,6 +63,8 @@ pub(crate) struct Builder<'a> {
     pub array_cache_count: u32,
     /// The privileges to check before execution.
     pub permissions: Vec<RequiredPrivileges>,
+    /// How many of the first `permissions` the statement is known to have. Only estimates ask.
+    pub verified_permission_count: Cell<usize>,
     /// For each query level under construction, innermost last, the subplans compiled into its expressions, in order of
     /// compilation.
     pub compiled_subplans: Vec<Vec<SubPlanId>>,
@@ -215,6 +217,7 @@ impl<'a> Builder<'a> {
             ctes: Vec::new(),
             array_cache_count: 0,
             permissions: Vec::new(),
+            verified_permission_count: Cell::new(0),
             compiled_subplans: vec![Vec::new()],
             row_use: RowUse::Read,
             written_join_sublinks: BTreeSet::new(),

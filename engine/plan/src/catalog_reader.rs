@@ -570,6 +570,10 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
         analyze_default(&raw, column, self.analyze_context()).map(Some)
     }
 
+    fn has_privileges(&self, needed: &crate::node::RequiredPrivileges) -> PgResult<bool> {
+        self.host.has_privileges(needed)
+    }
+
     fn inherited_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
         self.stored_stats(relid, attno, true)
     }

@@ -441,6 +441,11 @@ pub trait PlanCatalog {
         let _ = (relid, attno);
         Ok(None)
     }
+    /// Whether the statement has privileges that it needs on a relation.
+    ///
+    /// # Errors
+    /// Fails if the catalogs cannot be read.
+    fn has_privileges(&self, needed: &crate::node::RequiredPrivileges) -> PgResult<bool>;
     /// Statistics of a column, if ANALYZE has gathered any.
     fn column_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>>;
     /// Returns the data of a table's extended statistics objects.

@@ -18,6 +18,10 @@ impl PlannerHost for StatementScope<'_> {
         Ref::map(self.tx.state.caches.planning.borrow(), |cache| &cache.planner_cache)
     }
 
+    fn has_privileges(&self, needed: &redoubt_plan::node::RequiredPrivileges) -> PgResult<bool> {
+        self.has_required_privileges(needed)
+    }
+
     fn sampled_stats(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
         self.catalog_sample(relation)
     }

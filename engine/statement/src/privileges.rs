@@ -49,10 +49,7 @@ impl Transaction<'_> {
             }
             let wanted = Privileges(permission.perms.0);
             let changes = !wanted.intersection(WRITE_PRIVILEGES).is_empty();
-            let role = match permission.check_as_user {
-                role if role != 0 && catalog.past_privileges().is_none() => role,
-                _ => self.session_info.user_oid(),
-            };
+            let role = scope.role_to_check(permission);
             let superuser = catalog.is_superuser(role)?;
             // Only superusers need this check; other roles lack the privilege anyway.
             if changes
@@ -277,6 +274,22 @@ impl StatementScope<'_> {
             return Ok(());
         }
         Err(permission_denied_error(format!("permission denied for language {}", language.lanname)))
+    }
+
+    /// Returns the role that must have these privileges.
+    fn role_to_check(&self, permission: &RequiredPrivileges) -> Oid {
+        match permission.check_as_user {
+            role if role != 0 && !self.tx.catalog.has_past_privileges() => role,
+            _ => self.session_info().user_oid(),
+        }
+    }
+
+    /// Whether a plan that needs these privileges would pass their check.
+    pub(crate) fn has_required_privileges(&self, permission: &RequiredPrivileges) -> PgResult<bool> {
+        match check_permission(&self.catalog(), self.role_to_check(permission), permission) {
+            Err(error) if error.code() == code::INSUFFICIENT_PRIVILEGE => Ok(false),
+            checked => checked.map(|()| true),
+        }
     }
 }
 

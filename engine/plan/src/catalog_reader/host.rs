@@ -22,6 +22,12 @@ pub trait PlannerHost {
     /// Returns the session's cache of catalog information for the planner.
     fn cache(&self) -> std::cell::Ref<'_, PlannerCache>;
 
+    /// Whether the statement has privileges that it needs on a relation.
+    ///
+    /// # Errors
+    /// Fails if the catalogs cannot be read.
+    fn has_privileges(&self, needed: &crate::node::RequiredPrivileges) -> PgResult<bool>;
+
     /// Returns sampled statistics for a table that has never been analyzed.
     ///
     /// # Errors

@@ -96,6 +96,10 @@ impl PlannerHost for StoragelessHost {
         unreachable!("the fixture has no foreign table")
     }
 
+    fn has_privileges(&self, _: &crate::node::RequiredPrivileges) -> PgResult<bool> {
+        Ok(true)
+    }
+
     fn sees_detaching_partition(&self, _: Oid) -> PgResult<bool> {
         Ok(true)
     }

@@ -1,7 +1,6 @@
 //! Estimates for expressions and for correlated columns, from extended statistics objects.
 
 use super::selectivity::ColumnStatData;
-use super::values::is_under_security_barrier;
 use crate::builder::Builder;
 use crate::equal::exprs_equal;
 use crate::extended_stats::ExtendedStats;
@@ -32,11 +31,13 @@ impl LevelPlanner<'_, '_> {
             && clauses.iter().all(|clause| clause.relids == first.relids && !clause.is_pseudoconstant);
         let Some(range) = first.relids.iter().next().filter(|_| is_one_table) else { return Ok(None) };
         let objects = self.extended_stats(range)?;
-        let may_leak = |clause: &Rc<Clause>| !self.builder.is_leakproof(&clause.expr);
-        if objects.is_empty()
-            || is_under_security_barrier(self.builder, range) && clauses.iter().any(may_leak)
-        {
+        if objects.is_empty() {
             return Ok(None);
+        }
+        for clause in clauses {
+            if !self.builder.is_leakproof(&clause.expr) && self.are_stats_hidden(&clause.expr)? {
+                return Ok(None);
+            }
         }
         self.combined_selectivity(&objects, clauses.iter().map(|clause| &clause.expr).collect(), true)
             .map(Some)

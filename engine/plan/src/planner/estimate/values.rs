@@ -3,6 +3,7 @@
 use crate::builder::Builder;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::{BaseRelKind, LevelPlanner};
+use crate::range::RangeKind;
 use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
 use redoubt_analyze::visit;
 use redoubt_error::{PgResult, propagate_transient_error};
@@ -56,35 +57,51 @@ impl Builder<'_> {
             .map(|call| call(&CallContext::new(self.ctx.env), args))
             .transpose()
     }
+
+    /// Whether the statement has the privileges that it needs on the relations that the planner has met so far.
+    fn has_privileges(&self) -> PgResult<bool> {
+        for needed in &self.permissions[self.verified_permission_count.get()..] {
+            // The privileges on the past were checked before planning.
+            let is_past = matches!(self.ranges[needed.rt_index].kind, RangeKind::Past(_));
+            if !is_past && !self.ctx.catalog.has_privileges(needed)? {
+                return Ok(false);
+            }
+            self.verified_permission_count.update(|count| count + 1);
+        }
+        Ok(true)
+    }
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Returns the index of an operator's column operand, and the value of the other operand if it is known. If a row
-    /// security policy hides rows, the value is returned only for a leakproof operator. Otherwise the estimate could
-    /// reveal the hidden rows.
+    /// Returns the index of an operator's column operand, and the value of the other operand if it is known. If the
+    /// column's statistics are hidden, the value is returned only for a leakproof operator.
     pub(crate) fn column_arg_index_and_other_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
         let side = usize::from(self.local_relids(&call.args[0]).is_empty());
-        let is_hidden = visit::any_node(
-            &call.args[side],
-            &mut |node, _| matches!(node, Expr::Var(var) if self.stats_cover_hidden_rows(var)),
-        );
-        if is_hidden && !call.properties.is_leakproof {
+        if !call.properties.is_leakproof && self.are_stats_hidden(&call.args[side])? {
             return Ok((side, None));
         }
         Ok((side, self.builder.evaluate_for_estimate(&call.args[1 - side])?))
     }
 
+    /// Whether the statistics of an expression's columns may hold values that the user must not see. Only leakproof
+    /// operators may be applied to those, since the estimate or the time that it takes would reveal them. A statement
+    /// that lacks a privilege is refused only after it has been planned.
+    pub(crate) fn are_stats_hidden(&self, expr: &Expr) -> PgResult<bool> {
+        let has_hidden_rows = visit::any_node(
+            expr,
+            &mut |node, _| matches!(node, Expr::Var(var) if self.stats_cover_hidden_rows(var)),
+        );
+        Ok(has_hidden_rows || !self.builder.has_privileges()?)
+    }
+
     /// Whether a column's statistics cover rows that a policy or a view with `security_barrier` hides.
-    pub(crate) fn stats_cover_hidden_rows(&self, var: &Var) -> bool {
+    fn stats_cover_hidden_rows(&self, var: &Var) -> bool {
         let inner = self.base_rels.get(&var.rt).and_then(|base| match &base.kind {
             BaseRelKind::Subquery(planned) => Some(&planned.level.from_rels),
             _ => None,
         });
-        is_under_security_barrier(self.builder, var.rt)
-            || inner.is_some_and(|from| from.overlaps(&self.builder.security_barrier_rels))
+        let barriers = &self.builder.security_barrier_rels;
+        barriers.contains(self.builder.ranges[var.rt].parent.unwrap_or(var.rt))
+            || inner.is_some_and(|from| from.overlaps(barriers))
     }
-}
-
-pub(crate) fn is_under_security_barrier(builder: &Builder<'_>, range: usize) -> bool {
-    builder.security_barrier_rels.contains(builder.ranges[range].parent.unwrap_or(range))
 }

@@ -7,7 +7,6 @@ use crate::metadata::IndexColumn;
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::{Call, CallForm, Expr};
-use redoubt_analyze::visit;
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::Datum;
 use redoubt_functions::extension::{self, ExtensionSymbol, Operand, SelectivityFn};
@@ -40,11 +39,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn extension_selectivity(&self, expr: &Expr) -> PgResult<Option<f64>> {
         let Some(call) = as_extension_call(expr) else { return Ok(None) };
         let Some(estimator) = extension_estimator(self.builder, call)? else { return Ok(None) };
-        // An estimate must not reveal the values of hidden rows.
-        let is_hidden = visit::any_node(
-            expr,
-            &mut |node, _| matches!(node, Expr::Var(var) if self.stats_cover_hidden_rows(var)),
-        );
+        let is_hidden = self.are_stats_hidden(expr)?;
         let (mut known, mut not_null) = (Vec::new(), 1.0);
         for arg in &call.args[..2] {
             let stats = self.column_stat_data(arg)?.and_then(|facts| facts.stats).filter(|_| !is_hidden);
