@@ -157,6 +157,20 @@ fn batched_rows_fail_and_fire_triggers_in_the_order_of_the_input() {
 }
 
 #[test]
+fn a_triggers_condition_sees_no_later_row_deleted() {
+    let server = Server::start(&scratch_dir("bulk-condition").join("data"));
+    server.psql(
+        "CREATE TABLE t AS SELECT generate_series(1, 5) n; ANALYZE t; CREATE TABLE seen (n int);
+         CREATE FUNCTION rows_left() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN count(*) FROM t; END';
+         CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+             AS 'BEGIN INSERT INTO seen VALUES (old.n); RETURN NULL; END';
+         CREATE TRIGGER note AFTER DELETE ON t FOR EACH ROW WHEN (rows_left() > 2) EXECUTE FUNCTION note();
+         DELETE FROM t",
+    );
+    assert_eq!(server.psql("SELECT array_agg(n ORDER BY n) FROM seen"), "{1,2}");
+}
+
+#[test]
 fn a_batched_delete_waits_for_and_rechecks_each_row_in_its_turn() {
     let server = Server::start(&scratch_dir("bulk-delete").join("data"));
     let setup =

@@ -24,7 +24,9 @@ pub(super) fn should_batch(x: &Exec<'_>, id: NodeId, node: &ModifyTable) -> PgRe
         && !node.has_returning
         && !node.write_info.relation.is_built_in()
         && node.write_info.triggers.iter().all(|trigger| {
-            !trigger.fires_on(TriggerEvent::Delete) || trigger.timing() == TriggerTiming::After
+            // A WHEN condition runs right after its row is deleted, and may read the table.
+            !trigger.fires_on(TriggerEvent::Delete)
+                || trigger.timing() == TriggerTiming::After && trigger.tgqual.is_none()
         })
         && is_evaluation_order_independent(x)?)
 }
