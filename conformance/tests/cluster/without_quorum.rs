@@ -2,6 +2,7 @@
 //! tables.
 
 use crate::{Client, Cluster, PauseGuard, wait};
+use redoubt_conformance::Server;
 
 const NEXTVAL_QUERY: &str = "SELECT nextval('s')";
 
@@ -80,6 +81,31 @@ fn a_procedure_goes_past_its_commits_but_nobody_sees_them_before_they_are_durabl
     cluster
         .connect_writer()
         .assert_result("SELECT count(DISTINCT n), max(n), nextval('s') FROM t", "21|21|34");
+}
+
+#[test]
+fn a_procedures_reports_are_logged_only_once_its_commit_is_durable() {
+    let cluster = Cluster::start(0, &["autovacuum=off"]);
+    let mut client = cluster.connect_writer().with_setup_sql("CREATE TABLE t (n int)");
+    let mut other = cluster.connect_writer();
+    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'QuorumCommit' AND query ~ '^DO'";
+    for level in ["WARNING", "EXCEPTION"] {
+        let sql = format!(
+            "DO $$ BEGIN INSERT INTO t VALUES (1); COMMIT; RAISE {level} '% %', '{level}', 1; END $$"
+        );
+        let count_reports = || Server::read_log(&cluster.server.dir).matches(&format!("{level} 1")).count();
+        // The first run loads the pages into memory.
+        assert_eq!(client.try_run(&sql).is_ok(), level == "WARNING");
+        other.assert_result(waiting, "0");
+        wait("the first report is logged", || count_reports() == 1);
+        let paused = pause_nodes(&cluster);
+        client.send_query(&sql);
+        wait("the procedure waits", || other.run(waiting) == "1");
+        assert_eq!(count_reports(), 1, "{level}");
+        drop(paused);
+        assert_eq!(client.read_result().is_ok(), level == "WARNING");
+        wait("the second report is logged", || count_reports() == 2);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! so that a long statement can report its progress, and notices raised before a lock wait are not delayed by it.
 
 use crate::session::Session;
-use redoubt_error::{PgError, Severity};
+use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_statement::settings::Parameter;
 use std::cell::{OnceCell, RefCell};
 
@@ -51,10 +51,17 @@ impl Session {
         }
     }
 
+    /// Waits until a running procedure's commits are durable, because its next report may mention them.
+    pub(crate) fn wait_for_passed_commit(&self) -> PgResult<()> {
+        self.txn.get().map_or(Ok(()), redoubt_txn::Txn::wait_for_passed_commit)
+    }
+
     /// Like [`Session::emit_notice`], for a report whose position refers to `statement`.
     pub(crate) fn emit_notice_for_statement(&self, report: &PgError, statement: &str) {
-        // A procedure's report may say that it has committed. If the wait fails, so does the statement's response.
-        let _fenced = self.txn.get().map(redoubt_txn::Txn::wait_for_passed_commit);
+        // If the wait fails, so does the statement's response.
+        if self.wait_for_passed_commit().is_err() {
+            return;
+        }
         self.log(report, statement);
         let Some(outlet) = self.notices.sink.get() else { return };
         let least = match &*self.settings.text(Parameter::ClientMinMessages) {

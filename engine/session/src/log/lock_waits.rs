@@ -44,6 +44,9 @@ impl Session {
     /// Logs an error. For a deadlock, the statements of the sessions involved are added only to the log, because the
     /// client must not see them.
     pub(crate) fn log_error(&self, error: &PgError, statement: &str) {
+        if let Err(fenced) = self.wait_for_passed_commit() {
+            return self.log(&fenced, statement);
+        }
         let cycle = error.fields().detail.as_ref().filter(|_| error.code() == code::T_R_DEADLOCK_DETECTED);
         let Some(cycle) = cycle else { return self.log(error, statement) };
         let (mut detail, activities) = (cycle.clone(), self.instance.activities());
