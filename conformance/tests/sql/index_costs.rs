@@ -230,6 +230,33 @@ fn brin_is_chosen_over_a_later_column_of_a_btree_only_if_it_is_correlated() {
 }
 
 #[test]
+fn a_btree_is_chosen_over_brin_if_most_block_ranges_would_match() {
+    let server = start("index-costs-brin-ranges");
+    server.psql(
+        "CREATE TABLE t AS SELECT g rising, g * 7919 % 211 scattered, repeat('x', 200) filler,
+                CASE g % 15 WHEN 0 THEN g * 7919 % 20011 ELSE g END mostly_rising
+         FROM generate_series(1, 20000) g;
+         CREATE INDEX ON t (rising);
+         CREATE INDEX ON t (scattered);
+         CREATE INDEX ON t (mostly_rising);
+         CREATE INDEX by_ranges ON t USING brin (rising, scattered, mostly_rising) WITH (pages_per_range = 8)",
+    );
+    server.psql("VACUUM ANALYZE t");
+    let list = Vec::from_iter((1..=200).map(|at| (at * 97).to_string())).join(",");
+    let conditions = [
+        "rising > 0 AND scattered = 5",
+        &format!("rising IN ({list})"),
+        "mostly_rising BETWEEN 10000 AND 11000",
+    ];
+    for condition in conditions {
+        let plan = server.psql(&format!(
+            "SET redoubt.executor = row; EXPLAIN SELECT max(filler) FROM t WHERE {condition}"
+        ));
+        assert!(plan.contains("_idx") && !plan.contains("by_ranges"), "{plan}");
+    }
+}
+
+#[test]
 fn a_long_list_uses_the_index_and_descends_about_once_for_each_leaf() {
     let server = start("index-costs-list");
     server.psql("CREATE TABLE t AS SELECT generate_series(1, 20000) id; CREATE INDEX ON t (id)");

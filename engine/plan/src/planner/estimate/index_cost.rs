@@ -60,6 +60,9 @@ impl LevelPlanner<'_, '_> {
         conditions: &[IndexClause],
         loops: f64,
     ) -> PgResult<IndexCost> {
+        if let IndexForm::Brin(layout) = &index.form {
+            return self.brin_cost(base, index, conditions, layout.pages_per_range);
+        }
         let settings = self.builder.ctx.settings;
         let index_pages = f64::from(index.pages.max(1));
         let index_tuples = self.index_tuple_count(base, index)?;
@@ -71,9 +74,6 @@ impl LevelPlanner<'_, '_> {
         let all: Vec<Rc<Clause>> = conditions.iter().map(|condition| condition.clause.clone()).collect();
         let indexed = self.predicate_selectivity(base, index, conditions)?;
         let selectivity = self.clauses_selectivity(&all)? * indexed;
-        if let IndexForm::Brin(layout) = &index.form {
-            return brin_cost(self.builder, base, index, conditions, (layout.pages_per_range, selectivity));
-        }
         let whole_key =
             index.unique && leading_equality_count(&bounds) == index.key_column_count && scans == 1.0;
         let tuples = if whole_key {
@@ -131,6 +131,34 @@ impl LevelPlanner<'_, '_> {
         startup += descent;
         total += descents * descent;
         Ok(IndexCost { startup_cost: startup, total_cost: total, selectivity, correlation })
+    }
+
+    /// The cost of a BRIN index, which each search reads in full. The column that rules out the most block ranges
+    /// decides how many match. The lower its correlation with the table's order, the more do.
+    fn brin_cost(
+        &self,
+        base: &BaseRel,
+        index: &IndexInfo,
+        conditions: &[IndexClause],
+        pages_per_range: u32,
+    ) -> PgResult<IndexCost> {
+        let settings = self.builder.ctx.settings;
+        let indexed = self.predicate_selectivity(base, index, conditions)?;
+        let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
+        let mut matching = ranges;
+        for on_column in conditions.chunk_by(|a, b| a.column == b.column) {
+            let clauses = Vec::from_iter(on_column.iter().map(|condition| condition.clause.clone()));
+            let filled = (ranges * self.clauses_selectivity(&clauses)? * indexed).ceil();
+            // Each value of a list may be in another range.
+            let (_, values) = conditions_and_search_count(on_column);
+            let correlation = brin_correlation(self.builder, base, index, on_column)?;
+            matching = matching.min(filled.max(values) / correlation);
+        }
+        let (_, searches) = conditions_and_search_count(conditions);
+        let total = f64::from(index.pages) * settings.random_page_cost
+            + searches * ranges * settings.cpu_index_tuple_cost;
+        let correlation = brin_correlation(self.builder, base, index, conditions)?;
+        Ok(IndexCost { startup_cost: total, total_cost: total, selectivity: matching / ranges, correlation })
     }
 
     /// The estimated number of entries in an index. A partial index has no more than its predicate selects.
@@ -231,23 +259,6 @@ fn operands_cost(builder: &Builder<'_>, conditions: &[IndexClause]) -> PgResult<
         }
     }
     Ok(arguments.startup + arguments.total)
-}
-
-/// The cost of a BRIN index, which is read in full. The lower a column's correlation with the table's order, the
-/// more block ranges match.
-fn brin_cost(
-    builder: &Builder<'_>,
-    base: &BaseRel,
-    index: &IndexInfo,
-    conditions: &[IndexClause],
-    (pages_per_range, selectivity): (u32, f64),
-) -> PgResult<IndexCost> {
-    let settings = builder.ctx.settings;
-    let correlation = brin_correlation(builder, base, index, conditions)?;
-    let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
-    let matching = ((ranges * selectivity).ceil() / correlation).min(ranges);
-    let total = f64::from(index.pages) * settings.random_page_cost + ranges * settings.cpu_index_tuple_cost;
-    Ok(IndexCost { startup_cost: total, total_cost: total, selectivity: matching / ranges, correlation })
 }
 
 /// The highest correlation with the table's order among the columns that a BRIN index is searched by. It is positive.

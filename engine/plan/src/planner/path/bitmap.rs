@@ -21,6 +21,10 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// The share of a table that a BRIN scan is expected to read if its block ranges have stray values. One such value can
+/// make a range match most searches, and the statistics do not show whether it does.
+const BRIN_STRAY_TABLE_SHARE: f64 = 0.125;
+
 /// The cost of a union or intersection of two bitmaps, in operator calls.
 const COMBINE_COST_IN_OPERATORS: f64 = 100.0;
 /// The number of cheapest bitmaps considered for an intersection. It is limited because the search tries every pair.
@@ -276,16 +280,15 @@ impl LevelPlanner<'_, '_> {
                 .min(table),
             false => ((2.0 * table * tuples) / (2.0 * table + tuples)).min(table).ceil(),
         };
-        // The rows that BRIN finds fill whole pages. That is trusted only as far as the column follows the table's
-        // order, because a few stray values make many more block ranges match.
+        // The rows that BRIN finds fill whole pages, as far as the column follows the table's order.
         if let BitmapKind::Index { index, conditions } = &bitmap.kind
-            && matches!(index.form, IndexForm::Brin(_))
+            && let IndexForm::Brin(layout) = &index.form
         {
-            let (filled, correlation) = (
-                (bitmap.selectivity * table).ceil(),
-                brin_correlation(self.builder, base, index, conditions)?,
-            );
-            pages -= correlation * correlation * (pages - filled).max(0.0);
+            let correlation = brin_correlation(self.builder, base, index, conditions)?.min(1.0);
+            let range_rows = base.tuples * (f64::from(layout.pages_per_range) / table).min(1.0);
+            let stray_chance = 1.0 - correlation.powf(range_rows);
+            let fewest = (table * bitmap.selectivity.max(stray_chance * BRIN_STRAY_TABLE_SHARE)).ceil();
+            pages -= correlation * correlation * (pages - fewest).max(0.0);
         }
         let (random, sequential) = (settings.random_page_cost, settings.seq_page_cost);
         let per_page =
