@@ -22,7 +22,7 @@ pub(crate) fn create_index() -> (Arc<Engine>, MemVolume, Arc<BTree>) {
 }
 
 /// Returns a prefix-free key: `len` bytes, then a terminator that occurs nowhere else in it.
-fn make_key(number: u64, len: usize) -> Vec<u8> {
+pub(crate) fn make_key(number: u64, len: usize) -> Vec<u8> {
     let mut key = format!("{number:06}").into_bytes();
     key.resize(len.max(6), b'~');
     key.push(0);

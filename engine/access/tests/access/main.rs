@@ -11,6 +11,7 @@ mod heap_modify;
 mod hnsw;
 mod horizons;
 mod index_reads;
+mod leaf_hints;
 mod long_keys;
 mod overflow;
 mod posting_lists;
