@@ -35,3 +35,15 @@ CREATE TABLE words (word text COLLATE "C",
                     letters text GENERATED ALWAYS AS (substring(word SIMILAR '#"[[:alpha:]]+#"%' ESCAPE '#')) STORED);
 INSERT INTO words VALUES ('aéb1');
 SELECT letters, substring(word SIMILAR '#"[[:alpha:]]+#"%' ESCAPE '#') FROM words;
+
+-- A function's caller needs the privileges on the functions that it calls.
+CREATE ROLE inlining_guest;
+REVOKE EXECUTE ON FUNCTION lpad(text, int, text), rpad(text, int) FROM PUBLIC;
+SELECT lpad(word, 5) FROM words;
+SET ROLE inlining_guest;
+\set VERBOSITY terse
+SELECT lpad(current_user::text, 20);
+DO $$ DECLARE t text := 'a'; BEGIN t := lpad(t, 3); END $$;
+DO $$ DECLARE t text := 'a'; BEGIN t := rpad(t, 3); END $$;
+RESET ROLE;
+DROP ROLE inlining_guest;

@@ -1,8 +1,9 @@
 //! Provides the planner with information that is not in the catalogs: relation sizes and function implementations.
 
 use crate::older_formats::{Migration, may_have_old_format_keys};
+use crate::privileges::functions_with_custom_acl;
 use crate::scope::StatementScope;
-use redoubt_analyze::query::ColumnType;
+use redoubt_analyze::query::{ColumnType, Query};
 use redoubt_catalog::rows::{PgAttribute, PgClass, PgConstraint};
 use redoubt_catalog::{Index, Relation, index_oids};
 use redoubt_error::PgResult;
@@ -20,6 +21,10 @@ impl PlannerHost for StatementScope<'_> {
 
     fn has_privileges(&self, needed: &redoubt_plan::node::RequiredPrivileges) -> PgResult<bool> {
         self.has_required_privileges(needed)
+    }
+
+    fn calls_restricted_function(&self, query: &Query) -> PgResult<bool> {
+        Ok(!functions_with_custom_acl(&self.catalog(), query)?.is_empty())
     }
 
     fn sampled_stats(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {

@@ -41,7 +41,9 @@ impl CatalogReader<'_> {
         if query.command != CommandType::Select || !self.has_declared_type(&result.expr, proc.prorettype)? {
             return Err(damaged());
         }
-        Ok(Some(SqlBody { query, strict: proc.proisstrict }))
+        // Nothing checks the privileges of an inlined body.
+        let is_restricted = self.host.calls_restricted_function(&query)?;
+        Ok((!is_restricted).then_some(SqlBody { query, strict: proc.proisstrict }))
     }
 
     /// Whether an expression has the `declared` type, or is binary-coercible to the base type of `declared`.

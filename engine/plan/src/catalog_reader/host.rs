@@ -2,6 +2,7 @@
 
 use super::{PlannerCache, SampledTable};
 use crate::foreign::{RemoteStatement, RemoteTable};
+use redoubt_analyze::query::Query;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, ScalarFn, SrfFn};
@@ -27,6 +28,12 @@ pub trait PlannerHost {
     /// # Errors
     /// Fails if the catalogs cannot be read.
     fn has_privileges(&self, needed: &crate::node::RequiredPrivileges) -> PgResult<bool>;
+
+    /// Whether a query calls a function that some roles may be unable to execute.
+    ///
+    /// # Errors
+    /// Fails if the catalogs cannot be read.
+    fn calls_restricted_function(&self, query: &Query) -> PgResult<bool>;
 
     /// Returns sampled statistics for a table that has never been analyzed.
     ///

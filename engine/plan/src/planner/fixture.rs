@@ -100,6 +100,10 @@ impl PlannerHost for StoragelessHost {
         Ok(true)
     }
 
+    fn calls_restricted_function(&self, _: &Query) -> PgResult<bool> {
+        Ok(false)
+    }
+
     fn sees_detaching_partition(&self, _: Oid) -> PgResult<bool> {
         Ok(true)
     }
