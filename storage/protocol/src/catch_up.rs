@@ -337,8 +337,9 @@ impl CatchUp {
             let mut is_uneven = false;
             local.visit_group(*pg, &mut |core| {
                 let (is_behind, is_flushing) = (core.scl() < best_scl, core.unflushed_write_count() > 0);
-                // Records that are being flushed may close the gap.
-                if is_behind && !is_flushing && !core.is_transfer_closing_gap() {
+                // Under load a flush is nearly always in progress, but records above a gap cannot close it.
+                let may_catch_up_by_flush = is_flushing && !core.has_gap();
+                if is_behind && !may_catch_up_by_flush && !core.is_transfer_closing_gap() {
                     actions.extend(core.gap_request(best).map(CatchUpAction::RequestFromLocalPeer));
                 }
                 is_uneven |= is_behind || is_flushing || core.is_receiving_pages();

@@ -67,6 +67,8 @@ enum Step {
     Pages(TransferredPages),
     /// Segment 1 receives and flushes the records above the first LSN, up to the second.
     ReceiveRecords(u64, u64),
+    /// Like `ReceiveRecords`, but the flush does not end.
+    BeginFlush(u64, u64),
 }
 
 const TICK: Step = Step::Event(CatchUpEvent::Tick);
@@ -122,6 +124,12 @@ fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &st
                 complete_flush(core, u64::MAX);
                 describe_outputs(core);
                 vec![CatchUpEvent::RecordsReceived, CatchUpEvent::GroupChanged(PG)]
+            }
+            Step::BeginFlush(after, last) => {
+                let core = &mut shard.segments.borrow_mut()[0];
+                append(core, after, after + 1, last);
+                describe_outputs(core);
+                vec![CatchUpEvent::GroupChanged(PG)]
             }
         };
         let mut words = vec![describe_outputs(&mut shard.segments.borrow_mut()[0])];
@@ -181,6 +189,21 @@ fn local_peers_are_queried_until_the_group_is_in_sync() {
     ];
     run_table(&mut shard, table);
     assert_eq!(shard.0.next_deadline(), None);
+}
+
+#[test]
+fn only_a_flush_that_may_close_the_gap_delays_the_request_to_a_local_peer() {
+    let pass = || Step::Event(CatchUpEvent::BackgroundPassFinished);
+    let table = vec![
+        (0, Step::BeginFlush(20, 25), ""),
+        (0, pass(), "neighbour 3 above 0"),
+        (0, Step::BeginFlush(0, 10), ""),
+        (0, pass(), ""),
+        (0, Step::ReceiveRecords(25, 27), ""),
+        (0, Step::BeginFlush(27, 30), ""),
+        (0, pass(), "neighbour 3 above 10"),
+    ];
+    run_table(&mut embedded_shard(), table);
 }
 
 #[test]

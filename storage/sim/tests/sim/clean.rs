@@ -48,6 +48,13 @@ fn commits_resume_after_a_recovery_loses_its_sources() {
     }
 }
 
+/// In this seed, a segment has hundreds of gaps, and is nearly always flushing when its neighbours are compared.
+#[test]
+fn an_embedded_segment_fills_many_gaps_under_load() {
+    let options = Options { copies: CopyCount::Three, ..Options::default() };
+    assert_eq!(run(303_060, &options, Trace::Off).failure, None);
+}
+
 #[test]
 fn pipelined_batches_lose_no_data() {
     for seed in 0..40 {
