@@ -135,7 +135,8 @@ fn each_block_is_read_once_and_then_hit_in_both_executors() {
         format!("{pages}|{pages}")
     );
     assert_eq!(server.psql("SELECT seq_scan, seq_tup_read FROM pg_stat_user_tables"), "2|40000");
-    server.psql("DELETE FROM t WHERE v <= 10");
+    // Each of these rows is on a page of its own, so each takes a record.
+    server.psql("DELETE FROM t WHERE v % 2000 = 0");
     wait_for_rows(
         &server,
         &format!(

@@ -155,23 +155,30 @@ impl InsertBatch {
     /// Starts prefetching the index leaves for a range of rows.
     #[cold]
     fn prefetch_index_leaves(&mut self, target: &TargetTable, rows: Range<usize>) {
-        let (mut lookups, mut added) = (IndexPrefetcher::default(), 0);
+        let mut lookups = IndexPrefetcher::default();
+        let added = self.add_index_lookups(target, rows, &mut lookups);
+        self.read_ahead.shorten_window(added);
+        lookups.start_prefetch();
+    }
+
+    /// Adds the keys of the first of `rows` to the prefetcher, until it is full. Returns the number of rows.
+    pub(super) fn add_index_lookups(
+        &self,
+        target: &TargetTable,
+        rows: Range<usize>,
+        lookups: &mut IndexPrefetcher,
+    ) -> usize {
+        let mut added = 0;
         while added < rows.len() && !lookups.is_full() {
             let keys = &self.keys[(rows.start + added) * target.indexes.len()..];
             for (index, made) in
                 target.indexes.iter().zip(keys).filter_map(|(index, key)| Some((index, key.as_ref()?)))
             {
-                super::prefetch::add_lookup_for_key(
-                    index,
-                    &self.key_bytes[made.key.clone()],
-                    None,
-                    &mut lookups,
-                );
+                super::prefetch::add_lookup_for_key(index, &self.key_bytes[made.key.clone()], None, lookups);
             }
             added += 1;
         }
-        self.read_ahead.shorten_window(added);
-        lookups.start_prefetch();
+        added
     }
 
     /// Inserts the batch's rows into the heap and the indexes, and queues their events. Overwrites the new row's slots.

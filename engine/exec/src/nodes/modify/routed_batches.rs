@@ -8,8 +8,9 @@ use super::tree::copy_slots;
 use super::{ModifyTableState, TargetTable, finish_row};
 use crate::exec::Exec;
 use crate::look_ahead::is_evaluation_order_independent;
-use redoubt_access::form_tuple;
+use redoubt_access::{IndexPrefetcher, form_tuple};
 use redoubt_analyze::query::CheckedRow;
+use redoubt_buffer::ReadAhead;
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_plan::RelKind;
 use redoubt_plan::metadata::TriggerTiming;
@@ -32,6 +33,8 @@ struct RoutedBatches<'a> {
     /// The pending rows in the order of the input: runs of rows in one leaf's batch.
     runs: Vec<(usize, Range<usize>)>,
     bytes: usize,
+    /// Counts runs. A batch prefetches only for its own partition.
+    read_ahead: ReadAhead,
 }
 
 impl ModifyTableState {
@@ -50,6 +53,7 @@ impl ModifyTableState {
             by_leaf: routing.leaves.iter().map(|_| None).collect(),
             runs: Vec::new(),
             bytes: 0,
+            read_ahead: ReadAhead::default(),
         };
         match self.fill_routed_batches(x, &mut batches) {
             Err(error) if error.is_transient() => Err(error),
@@ -125,6 +129,19 @@ impl<'a> RoutedBatches<'a> {
         Ok(true)
     }
 
+    fn prefetch_index_leaves(&mut self, leaves: &OpenLeaves, runs: &[(usize, Range<usize>)]) {
+        let (mut lookups, mut added) = (IndexPrefetcher::default(), 0);
+        while added < runs.len() && !lookups.is_full() {
+            let (at, rows) = &runs[added];
+            if let (Some(batch), Some(target)) = (&self.by_leaf[*at], &leaves[*at]) {
+                batch.add_index_lookups(target, rows.clone(), &mut lookups);
+            }
+            added += 1;
+        }
+        self.read_ahead.shorten_window(added);
+        lookups.start_prefetch();
+    }
+
     /// Stores the pending rows, of which none remains even after an error. The new row's slots keep their values.
     fn flush(&mut self, x: &mut Exec<'a>, leaves: &mut OpenLeaves) -> PgResult<()> {
         let runs = std::mem::take(&mut self.runs);
@@ -132,7 +149,10 @@ impl<'a> RoutedBatches<'a> {
         let RoutedBatches { node, routing, .. } = *self;
         let current = x.frame[node.new_row.column_slot(0).index()..][..node.write_info.desc.len()].to_vec();
         self.bytes = 0;
-        for (at, rows) in &runs {
+        for (position, (at, rows)) in runs.iter().enumerate() {
+            if let window @ 1.. = self.read_ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
+                self.prefetch_index_leaves(leaves, &runs[position..runs.len().min(position + window)]);
+            }
             let (Some(batch), Some(target)) = (&mut self.by_leaf[*at], &mut leaves[*at]) else {
                 unreachable!("a partition with pending rows is open")
             };
