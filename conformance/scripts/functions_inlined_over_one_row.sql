@@ -35,6 +35,9 @@ CREATE TABLE words (word text COLLATE "C",
                     letters text GENERATED ALWAYS AS (substring(word SIMILAR '#"[[:alpha:]]+#"%' ESCAPE '#')) STORED);
 INSERT INTO words VALUES ('aéb1');
 SELECT letters, substring(word SIMILAR '#"[[:alpha:]]+#"%' ESCAPE '#') FROM words;
+-- So does a call that is not inlined.
+REVOKE EXECUTE ON FUNCTION similar_to_escape(text, text) FROM PUBLIC;
+UPDATE words SET word = word RETURNING letters, substring(word SIMILAR '#"[[:alpha:]]+#"%' ESCAPE '#');
 
 -- A function's caller needs the privileges on the functions that it calls.
 CREATE ROLE inlining_guest;

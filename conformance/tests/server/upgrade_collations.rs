@@ -96,7 +96,9 @@ fn restore_into_new_cluster(server: &Server, major: u32) -> Server {
     let restored = Server::start_with(&home.join("data"), redoubt_conformance::unused_port(), &[&version]);
     let output = restored.psql_command().arg("-qf").arg(home.join("all.sql")).output().expect("psql runs");
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(errors.lines().all(|line| line.contains("role \"postgres\" already exists")), "{errors}");
+    let is_expected =
+        |line: &str| line.contains("role \"postgres\" already exists") || line.contains("wal_level");
+    assert!(errors.lines().all(is_expected), "{errors}");
     restored
 }
 
@@ -221,6 +223,30 @@ fn domains_and_locales_of_format_7_keep_their_meaning_in_a_dump() {
             assert!(psql_output(&server, "postgres", refused).contains("violates check"), "{refused}");
         }
         assert_eq!(psql_output(&server, "lietuva", "SELECT 'ąsa'::text < 'avis'"), "t");
+        server.assert_integrity();
+    }
+}
+
+/// See `upgrade/substrings.sql`. Indexes get PostgreSQL's keys, and all that decides about rows keeps its results.
+#[test]
+fn similar_substrings_of_format_7_stay_consistent_with_their_rows() {
+    const LETTERS: &str = r##"substring(w SIMILAR '#"[[:alpha:]]+#"%' ESCAPE '#')"##;
+    let upgraded = Server::start(&unpack_old_directory("format-7-substrings"));
+    let restored = restore_into_new_cluster(&upgraded, 15);
+    for server in [upgraded, restored] {
+        for (sql, expected) in [
+            ("SELECT count(*) FROM indexed WHERE wrapper(w) = 'aéb1'", "1"),
+            ("INSERT INTO indexed VALUES ('aéb2') ON CONFLICT (LETTERS) DO NOTHING RETURNING w", ""),
+            ("INSERT INTO word (w, s) VALUES ('aéb1', 'aéb1') RETURNING *", "aéb1|aéb1|a|aéb|t"),
+            ("SELECT DISTINCT * FROM shown", "aéb"),
+            ("INSERT INTO parted TABLE parted RETURNING tableoid::regclass", "parted_a"),
+            ("SELECT count(*) FROM parted WHERE LETTERS = 'aéb'", "2"),
+            ("SELECT rowfilter ~ 'similar_to_escape' FROM pg_publication_tables", "t"),
+            ("SELECT conname FROM pg_constraint WHERE pg_get_constraintdef(oid) ~ 'SIMILAR'", "no_class"),
+        ] {
+            let sql = format!("SET enable_seqscan = off; {}", sql.replace("LETTERS", LETTERS));
+            assert_eq!(psql_output(&server, "postgres", &sql), expected, "{sql}");
+        }
         server.assert_integrity();
     }
 }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 pub(crate) use codec::{TreeKind, serialize_tree};
 pub use envelope::wrap_in_envelope;
-pub use format_7::{collate_domain_value, has_using_of_mixed_collations, migrate_trees};
+pub use format_7::{collate_domain_value, has_using_of_mixed_collations, migrate_trees, rewrite_expressions};
 
 /// Serializes an expression. [`redoubt_sql::parse_expression`] and the analyzer read it back.
 ///

@@ -5,15 +5,23 @@ use crate::privileges::called_functions;
 use crate::scope::StatementScope;
 use crate::stored_text::read_expression;
 use redoubt_access::Engine;
+use redoubt_analyze::query::{Call, Expr};
 use redoubt_analyze::stored::referenced_objects;
+use redoubt_analyze::visit;
 use redoubt_buffer::ControlRegister;
 use redoubt_catalog::ddl::class;
+use redoubt_catalog::rows::PgProc;
 use redoubt_catalog::{HASH, Index};
 use redoubt_error::PgResult;
-use redoubt_functions::{Oid, collation, types};
+use redoubt_functions::{Datum, Oid, collation, types};
 use redoubt_plan::partition::JSONB_HASH_FUNCTIONS;
 use redoubt_version::is_built_in;
 use std::collections::BTreeSet;
+
+/// `pg_proc.oid` of `substring(text, text, text)`.
+pub const SIMILAR_SUBSTRING: Oid = 2074;
+/// `pg_language.oid` of `sql`.
+const SQL_LANGUAGE: Oid = 14;
 
 /// A migration of data that an earlier release stored. Its discriminant is its bit number in the control register
 /// `CompletedMigrations`.
@@ -49,11 +57,17 @@ pub enum Migration {
     /// Migrates the hash indexes on such values, and the B-tree keys with a domain over `oidvector`, which sorted as an
     /// array.
     NestedDomainKeys = 21,
+    /// Keeps the results of `substring(... SIMILAR ...)` in constraints, generated columns, partition keys, and
+    /// conditions of triggers and publications. Volume formats up to 7 took its character classes from the
+    /// arguments' collation there.
+    SimilarSubstringDefinitions = 22,
+    /// Migrates the indexes whose keys or predicates were computed in that way.
+    SimilarSubstringKeys = 23,
 }
 
 impl Migration {
     /// All migrations, in the order in which they run.
-    pub const ALL: [Migration; 11] = [
+    pub const ALL: [Migration; 13] = [
         Self::AnalyzeStoredDefinitions,
         Self::JsonbPartitions,
         Self::JsonbHashes,
@@ -65,7 +79,15 @@ impl Migration {
         Self::RejectedDefinitions,
         Self::NestedDomainPartitions,
         Self::NestedDomainKeys,
+        Self::SimilarSubstringDefinitions,
+        Self::SimilarSubstringKeys,
     ];
+
+    /// Whether the migration runs again at the next start, for the objects that prepared transactions may have created.
+    /// One that cannot tell old definitions from new ones must not.
+    pub fn waits_for_prepared_transactions(self) -> bool {
+        self != Self::SimilarSubstringDefinitions
+    }
 
     /// Whether any database may still need this migration.
     pub fn is_pending(self, engine: &Engine) -> bool {
@@ -119,13 +141,21 @@ impl Migration {
                 | Self::ViewColumnOrigins
                 | Self::ToastIndexes
                 | Self::DumpableCatalogs
-                | Self::TextSearchVersions => false,
+                | Self::TextSearchVersions
+                | Self::SimilarSubstringDefinitions
+                | Self::SimilarSubstringKeys => false,
             };
             if is_changed {
                 return Ok(true);
             }
         }
-        Ok(matches!(self, Self::JsonbHashes | Self::NestedDomainKeys) && calls_jsonb_hash(scope, index)?)
+        match self {
+            Self::JsonbHashes | Self::NestedDomainKeys => {
+                may_call(scope, &key_expressions(scope, index)?, &is_jsonb_hash)
+            }
+            Self::SimilarSubstringKeys => may_have_collated_substrings(scope, index),
+            _ => Ok(false),
+        }
     }
 
     fn bit_mask(self) -> u64 {
@@ -178,7 +208,8 @@ pub fn nests_domain_with_old_hash(scope: &StatementScope<'_>, whole: Oid) -> PgR
 /// Whether a search of the index might miss entries that an earlier release created, because their key format has not
 /// been migrated yet.
 pub(crate) fn may_have_old_format_keys(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
-    [Migration::JsonbHashes, Migration::OidvectorKeys, Migration::NestedDomainKeys].into_iter().try_fold(
+    use Migration::{JsonbHashes, NestedDomainKeys, OidvectorKeys, SimilarSubstringKeys};
+    [JsonbHashes, OidvectorKeys, NestedDomainKeys, SimilarSubstringKeys].into_iter().try_fold(
         false,
         |found, migration| {
             Ok(found || migration.is_pending(scope.engine()) && migration.changes_index_keys(scope, index)?)
@@ -186,22 +217,65 @@ pub(crate) fn may_have_old_format_keys(scope: &StatementScope<'_>, index: &Index
     )
 }
 
-/// Whether an index's expressions or its predicate may call a `jsonb` hash function, directly or indirectly. To be
-/// conservative, each word in a function's source counts as a call of every function with that name. At worst, the
-/// index is then rebuilt unnecessarily.
-fn calls_jsonb_hash(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
-    let (catalog, table) = (scope.catalog(), scope.relation(index.table)?);
-    let (mut open, mut seen) = (Vec::new(), BTreeSet::new());
-    for text in index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate) {
-        open.extend(called_functions([&read_expression(scope, text, &table)?]));
+/// Whether a call is `substring(... SIMILAR ...)` with a result that may depend on a collation other than the default.
+/// Only classes such as `[[:alpha:]]` do, and escaped letters such as `\w`.
+pub fn is_collated_similar_substring(call: &Call) -> bool {
+    if call.proc_oid != SIMILAR_SUBSTRING || [0, collation::DEFAULT_OID].contains(&call.input_collation) {
+        return false;
     }
+    let [_, Expr::Const { value: Datum::Text(pattern), .. }, Expr::Const { value: Datum::Text(escape), .. }] =
+        &call.args[..]
+    else {
+        return true;
+    };
+    let starts_with_letter = |rest: &str| rest.starts_with(|first: char| first.is_ascii_alphabetic());
+    pattern.contains("[:")
+        || [&**escape, "\\"].iter().any(|escape| pattern.split(escape).skip(1).any(starts_with_letter))
+}
+
+/// Whether an index has such a call, or may reach one in PL/pgSQL. Functions in SQL have always used the default.
+fn may_have_collated_substrings(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
+    let expressions = key_expressions(scope, index)?;
+    let is_direct = |expr: &Expr| {
+        visit::any_node(
+            expr,
+            &mut |node, _| matches!(node, Expr::Call(call) if is_collated_similar_substring(call)),
+        )
+    };
+    let is_indirect = |function: &PgProc| {
+        !is_built_in(function.oid)
+            && function.prolang != SQL_LANGUAGE
+            && function.prosrc.to_ascii_lowercase().contains("substring")
+    };
+    Ok(expressions.iter().any(is_direct) || may_call(scope, &expressions, &is_indirect)?)
+}
+
+fn is_jsonb_hash(function: &PgProc) -> bool {
+    let source = &*function.prosrc;
+    JSONB_HASH_FUNCTIONS.iter().any(|name| [*name, name.trim_end_matches("_extended")].contains(&source))
+}
+
+/// Returns an index's expressions and its predicate.
+fn key_expressions(scope: &StatementScope<'_>, index: &Index) -> PgResult<Vec<Expr>> {
+    let table = scope.relation(index.table)?;
+    let texts = index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate);
+    texts.map(|text| read_expression(scope, text, &table)).collect()
+}
+
+/// Whether expressions may call a function that `is_wanted`, directly or indirectly. To be conservative, each word in a
+/// function's source counts as a call of every function with that name. At worst, an index is then rebuilt
+/// unnecessarily.
+fn may_call(
+    scope: &StatementScope<'_>,
+    expressions: &[Expr],
+    is_wanted: &dyn Fn(&PgProc) -> bool,
+) -> PgResult<bool> {
+    let catalog = scope.catalog();
+    let (mut open, mut seen) = (called_functions(expressions), BTreeSet::new());
     while let Some(oid) = open.pop() {
         let Some(function) = catalog.proc_by_oid(oid)?.filter(|_| seen.insert(oid)) else { continue };
         let source = &*function.prosrc;
-        if JSONB_HASH_FUNCTIONS
-            .iter()
-            .any(|name| [*name, name.trim_end_matches("_extended")].contains(&source))
-        {
+        if is_wanted(&function) {
             return Ok(true);
         }
         if is_built_in(oid) {

@@ -25,12 +25,40 @@ use std::sync::Arc;
 /// # Errors
 /// Fails if a tree cannot be read.
 pub fn migrate_trees(text: &str, context: AnalyzeContext<'_>) -> PgResult<Option<Arc<str>>> {
+    replace_trees(text, context, |analyzer, tree| analyzer.migrate_tree(tree))
+}
+
+/// Like [`migrate_trees`], for a column of expressions. `rewrite` may replace each node.
+///
+/// # Errors
+/// Fails if a tree cannot be read.
+pub fn rewrite_expressions(
+    text: &str,
+    context: AnalyzeContext<'_>,
+    rewrite: &dyn Fn(&mut Expr),
+) -> PgResult<Option<Arc<str>>> {
+    replace_trees(text, context, |analyzer, tree| {
+        let old: Expr = analyzer.read_stored(TreeKind::Expression, tree)?;
+        let mut new = old.clone();
+        visit::rewrite(&mut new, 0, &mut |node, _| {
+            rewrite(node);
+            true
+        });
+        (new != old).then(|| serialize_tree(TreeKind::Expression, &new, analyzer.catalog)).transpose()
+    })
+}
+
+fn replace_trees(
+    text: &str,
+    context: AnalyzeContext<'_>,
+    replace: impl Fn(&mut Analyzer<'_>, &str) -> PgResult<Option<Arc<str>>>,
+) -> PgResult<Option<Arc<str>>> {
     let params = Params::with_inferred_types(Vec::new());
     let mut analyzer = AnalyzeContext { params, ..context }.into_analyzer();
     analyzer.allows_view_cycles = true;
     let mut parts = split_expressions(text);
     for part in &mut parts {
-        if let Some(new) = analyzer.in_new_level(|analyzer| analyzer.migrate_tree(part))? {
+        if let Some(new) = analyzer.in_new_level(|analyzer| replace(analyzer, part))? {
             *part = new;
         }
     }

@@ -212,7 +212,10 @@ impl SqlFunction {
         let outputs = output_parameter_types(row, &call.argument_types, context)?;
         let mut names = argument_names(row);
         names.names.resize(call.argument_types.len(), VariableName::default());
-        if call.collation != redoubt_functions::collation::INDETERMINATE_COLLATION_OID {
+        // A built-in body has the default collation, as it has when it is inlined.
+        if call.collation != redoubt_functions::collation::INDETERMINATE_COLLATION_OID
+            && !redoubt_version::is_built_in(row.oid)
+        {
             names.names.iter_mut().for_each(|name| name.collation = call.collation);
         }
         Ok(SqlFunction {

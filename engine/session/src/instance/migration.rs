@@ -52,7 +52,8 @@ impl Instance {
         let (user, _) = login::role_and_database_names(self, SCHEMA_OWNER)?;
         let databases = login::read_shared_catalogs(self, |catalog| catalog.scan::<PgDatabase>())?;
         // A prepared transaction may have created objects that are not visible yet.
-        let mut is_complete = engine.txns().prepared_transactions().is_empty();
+        let mut is_complete =
+            !migration.waits_for_prepared_transactions() || engine.txns().prepared_transactions().is_empty();
         for database in databases.iter().map(|row| &*row.datname) {
             is_complete &= self.migrate_database(&user, database, migration).unwrap_or_else(|error| {
                 tracing::warn!(

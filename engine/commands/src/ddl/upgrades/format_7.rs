@@ -1,17 +1,19 @@
 //! Migrates the definitions that releases up to 0.6.0 accepted although PostgreSQL rejects them, where that changes no
-//! row and no result. [`super::unrestorable`] lists the others. Also mends the grantors of column privileges.
+//! row and no result. [`super::unrestorable`] lists the others. Also mends the grantors of column privileges,
+//! and keeps the results of `substring(... SIMILAR ...)`.
 
 use crate::unknown_settings::REMOVED_STRICT_SETTING;
 use redoubt_analyze::query::{Expr, Var};
 use redoubt_analyze::{domain_value_pseudo_table, stored, visit};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
-use redoubt_catalog::index_oids;
 use redoubt_catalog::rows::{
     PgAttrdef, PgAttribute, PgConstraint, PgDbRoleSetting, PgIndex, PgPartitionedTable, PgPolicy, PgProc,
-    PgRewrite, PgStatisticExt, PgTrigger, PgTsConfig,
+    PgPublicationRel, PgRewrite, PgStatisticExt, PgTrigger, PgTsConfig,
 };
+use redoubt_catalog::{RelKind, index_oids};
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{Datum, Oid};
+use redoubt_statement::older_formats::{SIMILAR_SUBSTRING, is_collated_similar_substring};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::stored_text::{
@@ -19,6 +21,7 @@ use redoubt_statement::stored_text::{
 };
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::is_built_in;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) fn migrate_definitions(tx: Transaction<'_>) -> PgResult<()> {
@@ -35,7 +38,60 @@ pub(super) fn migrate_definitions(tx: Transaction<'_>) -> PgResult<()> {
     Ok(())
 }
 
+/// Writes `substring(s SIMILAR p ESCAPE e)` as `substring(s, similar_to_escape(p, e))` in the definitions that decide
+/// about rows, if the collation matters. That form keeps the arguments' collation, in PostgreSQL too.
+pub(super) fn keep_collations_of_substrings(tx: Transaction<'_>) -> PgResult<()> {
+    const NEW_FORM: &str = "pg_catalog.substring('', pg_catalog.similar_to_escape('', ''))";
+    let scope = &StatementScope::current(tx)?;
+    let new_form = read_standalone_expression(scope, NEW_FORM, None)?;
+    let mut generated = BTreeSet::new();
+    for row in scope.catalog().scan::<PgAttrdef>()?.iter().filter(|row| may_have_substring(&row.adbin)) {
+        let table = scope.relation(row.adrelid)?;
+        generated.extend((table.desc.attrs[row.adnum as usize - 1].generated != 0).then_some(row.oid));
+    }
+    replace_trees(scope, &|object, text| {
+        // Indexes are rebuilt instead. All other definitions are parts of queries, which have always used the default.
+        let is_changed = may_have_substring(text)
+            && match object.class {
+                class::CONSTRAINT | class::PUBLICATION_REL | class::TRIGGER => true,
+                class::ATTRDEF => generated.contains(&object.object),
+                class::RELATION => scope.relation(object.object)?.kind == RelKind::PartitionedTable,
+                _ => false,
+            };
+        if !is_changed {
+            return Ok(None);
+        }
+        let rewrite = |node: &mut Expr| spell_out_substring(node, &new_form);
+        with_analyze_context(scope, |context| stored::rewrite_expressions(text, context, &rewrite))
+    })
+}
+
+fn may_have_substring(tree: &str) -> bool {
+    tree.contains(&SIMILAR_SUBSTRING.to_string())
+}
+
+fn spell_out_substring(node: &mut Expr, new_form: &Expr) {
+    if let (Expr::Call(old), Expr::Call(mut new)) = (&*node, new_form.clone())
+        && is_collated_similar_substring(old)
+        && let [string, Expr::Call(pattern)] = &mut new.args[..]
+    {
+        *string = old.args[0].clone();
+        pattern.args = old.args[1..].to_vec();
+        (new.ty, new.input_collation) = (old.ty, old.input_collation);
+        *node = Expr::Call(new);
+    }
+}
+
 fn migrate_trees(scope: &StatementScope<'_>) -> PgResult<()> {
+    replace_trees(scope, &|_, text| {
+        with_analyze_context(scope, |context| stored::migrate_trees(text, context))
+    })
+}
+
+/// Returns the new text for one of an object's stored trees, or `None` if it stays.
+type TreeReplacer<'a> = &'a dyn Fn(ObjectAddress, &str) -> PgResult<Option<Arc<str>>>;
+
+fn replace_trees(scope: &StatementScope<'_>, replace: TreeReplacer<'_>) -> PgResult<()> {
     let catalog = scope.catalog();
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     let migrated = |object: ObjectAddress, text: Option<&str>| -> PgResult<Option<Arc<str>>> {
@@ -43,8 +99,7 @@ fn migrate_trees(scope: &StatementScope<'_>) -> PgResult<()> {
         else {
             return Ok(None);
         };
-        let result = with_analyze_context(scope, |context| stored::migrate_trees(text, context));
-        propagate_transient_error(result)?.or_else(|error| {
+        propagate_transient_error(replace(object, text))?.or_else(|error| {
             let object = ddl.describe(object)?;
             tracing::warn!(
                 object,
@@ -70,6 +125,9 @@ fn migrate_trees(scope: &StatementScope<'_>) -> PgResult<()> {
     }
     for row in catalog.scan::<PgProc>()? {
         migrate(class::PROC, row.oid, "prosqlbody", row.prosqlbody.as_deref())?;
+    }
+    for row in catalog.scan::<PgPublicationRel>()? {
+        migrate(class::PUBLICATION_REL, row.oid, "prqual", row.prqual.as_deref())?;
     }
     for row in catalog.scan::<PgRewrite>()? {
         migrate(class::REWRITE, row.oid, "ev_qual", Some(&row.ev_qual))?;

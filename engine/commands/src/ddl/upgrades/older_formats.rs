@@ -57,7 +57,13 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
             redoubt_catalog::upgrade_text_search_version(StatementScope::current(tx)?.store(), false)
                 .map(|()| true)
         }
-        Migration::JsonbHashes | Migration::OidvectorKeys | Migration::NestedDomainKeys => Ok(true),
+        Migration::SimilarSubstringDefinitions => {
+            super::format_7::keep_collations_of_substrings(tx).map(|()| true)
+        }
+        Migration::JsonbHashes
+        | Migration::OidvectorKeys
+        | Migration::NestedDomainKeys
+        | Migration::SimilarSubstringKeys => Ok(true),
     }
 }
 
