@@ -27,6 +27,7 @@ mod outdated_copies;
 mod patching;
 mod pgbench;
 mod pgbouncer;
+mod procedure_commits;
 mod readers;
 mod regression;
 mod releases;

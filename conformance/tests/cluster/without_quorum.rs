@@ -6,7 +6,7 @@ use redoubt_conformance::Server;
 
 const NEXTVAL_QUERY: &str = "SELECT nextval('s')";
 
-fn pause_nodes(cluster: &Cluster) -> Vec<PauseGuard> {
+pub(crate) fn pause_nodes(cluster: &Cluster) -> Vec<PauseGuard> {
     (1..=6).map(|id| cluster.pause(&format!("node-{id}"))).collect()
 }
 

@@ -64,7 +64,9 @@ impl ConnectionCallbacks for Session {
     }
 
     fn log(&self, report: &PgError) {
-        Session::log(self, report, "");
+        if self.wait_for_passed_commit().is_ok() {
+            Session::log(self, report, "");
+        }
     }
 
     fn client_query_text(&self) -> String {
