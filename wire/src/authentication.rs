@@ -180,7 +180,7 @@ impl<'a> LoginContext<'a> {
             }
             Ok(InitialRequest::Start(packet)) if BranchMode::current().is_some() => {
                 let login = accept_private_login(stream, input, packet, &self.client_info, self.instance);
-                Box::pin(login).await.map(|session| ClientSession::Here(session.into()))
+                Box::pin(login).await.transpose()?.map(|session| ClientSession::Here(session.into()))
             }
             Ok(InitialRequest::Start(packet)) => {
                 self.authenticate_and_start(stream, input, packet, &mut log).await

@@ -2,6 +2,7 @@
 
 mod connections;
 mod moments;
+mod past_changes;
 mod past_privileges;
 mod preparation;
 mod roles;

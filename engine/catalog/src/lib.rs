@@ -76,5 +76,5 @@ pub use version::postgres_version;
 pub use view::{
     BTREE, Catalog, CatalogDependencies, CatalogState, CatalogView, DependencyRecording, GIST, HASH,
     MANAGE_BRANCHES_ROLE, OrderFromBuiltinOperators, PastPrivileges, PastRelation, READ_PAST_ROLE, RdsRole,
-    SPGIST, SessionCatalog, SortOperators, TodaysAccess, Type,
+    SPGIST, SessionCatalog, SessionPastPrivileges, SortOperators, TodaysAccess, Type,
 };

@@ -20,7 +20,7 @@ mod types;
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
 pub use class_order::OrderFromBuiltinOperators;
 pub use dependencies::{CatalogDependencies, DependencyRecording};
-pub use past_privileges::{PastPrivileges, PastRelation, TodaysAccess};
+pub use past_privileges::{PastPrivileges, PastRelation, SessionPastPrivileges, TodaysAccess};
 pub use privileges::{MANAGE_BRANCHES_ROLE, READ_PAST_ROLE};
 pub use rds_roles::RdsRole;
 pub use types::Type;
@@ -109,13 +109,26 @@ pub struct SessionCatalog {
     shared_cache: Arc<DatabaseCache>,
     local: TransactionLocalCatalog,
     dependency_recorder: dependencies::DependencyRecorder,
-    past_privileges: Option<Box<PastPrivileges>>,
+    past_privileges: Option<Arc<SessionPastPrivileges>>,
 }
 
 impl SessionCatalog {
     /// Gives the role of a session in the past these privileges, in place of those in the catalogs.
     pub fn with_past_privileges(self, privileges: Option<PastPrivileges>) -> Self {
-        Self { past_privileges: privileges.map(Box::new), ..self }
+        Self { past_privileges: privileges.map(|first| SessionPastPrivileges::new(first).into()), ..self }
+    }
+
+    /// Returns the handle through which another thread replaces those privileges.
+    pub fn past_privileges_handle(&self) -> Option<&Arc<SessionPastPrivileges>> {
+        self.past_privileges.as_ref()
+    }
+
+    /// Takes over the privileges of [`SessionPastPrivileges::replace`], if there are any. Call it before a statement.
+    #[inline]
+    pub fn adopt_newer_past_privileges(&self) {
+        if let Some(privileges) = &self.past_privileges {
+            privileges.adopt_newer();
+        }
     }
 
     /// Whether the session has been given such privileges.
@@ -236,6 +249,7 @@ pub struct CatalogState {
     /// The LSN of the last committed catalog change.
     pub version: Lsn,
     /// A generation number for the catalog changes made by the session's current transaction; 0 if there are none.
+    /// A session in the past makes no changes, and counts those of its privileges instead.
     local_change_generation: u64,
 }
 
@@ -320,8 +334,10 @@ impl<'a> CatalogView<'a> {
     #[inline]
     pub fn state(&self) -> Option<CatalogState> {
         let local = &self.session.local;
-        let local_change_generation =
-            if local.is_modified() { local.uncommitted_change_generation.load(Ordering::Relaxed) } else { 0 };
+        let local_change_generation = match local.is_modified() {
+            true => local.uncommitted_change_generation.load(Ordering::Relaxed),
+            false => self.session.past_privileges.as_ref().map_or(0, |privileges| privileges.generation()),
+        };
         let version = self.session.database_cache.visible_catalog_version(self.snapshot_lsn)?;
         Some(CatalogState {
             version: version.max(self.session.shared_cache.visible_catalog_version(self.snapshot_lsn)?),

@@ -7,11 +7,13 @@
 //! | `private_login` | the branch | starts the session for such a description |
 //! | `roles` | both | copies the parent's roles to the branch |
 //! | `past_login` | both | takes a role's privileges of today to its session in the past |
+//! | `past_watch` | the parent | notices when those privileges change |
 //! | `preparation` | the branch | cleans a new branch, and runs its init script |
 
 mod destination;
 mod forwarding;
 mod past_login;
+mod past_watch;
 mod preparation;
 mod private_login;
 mod roles;
@@ -20,6 +22,6 @@ pub use destination::{Destination, parse_time, parse_time_from_now};
 pub(crate) use destination::{add_interval, is_destination_option};
 pub use forwarding::ForwardedSession;
 pub(crate) use forwarding::{branch_manager, may_connect};
-pub use past_login::PastLogin;
+pub use past_login::{PastLogin, update_past_privileges};
 pub use redoubt_statement::branch_mode::{BranchMode, INTERNAL_LOGIN_PARAMETER};
 pub(crate) use roles::RolesBeforeStatement;

@@ -115,6 +115,7 @@ impl<'a> StatementScope<'a> {
         snapshot: Snapshot,
         catalog_snapshot: Option<Snapshot>,
     ) -> PgResult<StatementScope<'a>> {
+        tx.catalog.adopt_newer_past_privileges();
         let store = PageStore::new(
             &tx.session_info.shared.engine,
             &tx.session_info.shared.catalog,

@@ -167,6 +167,13 @@ impl<'a> CatalogView<'a> {
         self.session.start_recording(self.state())
     }
 
+    /// Starts recording the lookups made through this view alone, in a transaction that changes nothing. This also
+    /// works while other transactions commit catalog changes.
+    pub fn start_recording_at_snapshot(&self) -> DependencyRecording<'a> {
+        let state = CatalogState { version: self.snapshot_lsn, local_change_generation: 0 };
+        self.session.start_recording(Some(state))
+    }
+
     /// Whether the recorded lookups still have the same results in this view.
     #[inline]
     pub fn are_dependencies_unchanged(&self, dependencies: &CatalogDependencies) -> bool {
@@ -181,7 +188,9 @@ impl<'a> CatalogView<'a> {
         };
         let is_unchanged =
             |key: &Key| self.session.cache_for_lookup(key.lookup_kind()).is_unchanged(&key.as_ref(), version);
+        // A moment's catalogs never change. So its session's privileges have, which no key represents.
         if self.snapshot_lsn < version
+            || self.session.has_past_privileges()
             || self.session.has_changed_any_key(keys)
             || !keys.iter().all(is_unchanged)
         {

@@ -11,12 +11,15 @@ use crate::acl::{Acl, AclItem, AclObjectKind, Privileges};
 use crate::ddl::NewRole;
 use crate::relation::Relation;
 use crate::rows::{PgAuthid, PgClass, PgNamespace, PgProc};
+use crate::store::scan_rows;
+use parking_lot::{Mutex, RwLock};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const BOOTSTRAP_SUPERUSER: Oid = 10;
 /// The attribute number of `ctid`. Like all system columns, it needs the privilege on the whole table.
@@ -39,7 +42,7 @@ pub struct PastRelation<'a> {
 }
 
 /// What a role may read of a relation today.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TodaysAccess {
     /// The name of the relation's schema, if the role may not use it.
     closed_schema: Option<String>,
@@ -51,7 +54,7 @@ pub struct TodaysAccess {
 
 /// Today's privileges of a role in one database, for its session in the past. They have the same form in all PostgreSQL
 /// versions.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastPrivileges {
     role: Oid,
     role_name: String,
@@ -65,6 +68,42 @@ pub struct PastPrivileges {
     functions: BTreeMap<Oid, bool>,
     /// The relations that can be read, by [`identity`].
     relations: BTreeMap<String, TodaysAccess>,
+}
+
+/// The privileges of one session in the past, which another thread may replace.
+#[derive(Debug)]
+pub struct SessionPastPrivileges {
+    /// Only the session changes these, so that it caches nothing of old privileges under a new generation.
+    current: RwLock<Arc<PastPrivileges>>,
+    generation: AtomicU64,
+    newer: Mutex<Option<PastPrivileges>>,
+}
+
+impl SessionPastPrivileges {
+    pub(super) fn new(privileges: PastPrivileges) -> Self {
+        Self {
+            current: RwLock::new(privileges.into()),
+            generation: AtomicU64::new(0),
+            newer: Mutex::new(None),
+        }
+    }
+
+    /// Gives the session other privileges from its next statement on, which may be one in a function.
+    pub fn replace(&self, privileges: PastPrivileges) {
+        *self.newer.lock() = Some(privileges);
+    }
+
+    pub(super) fn adopt_newer(&self) {
+        if let Some(newer) = self.newer.lock().take() {
+            *self.current.write() = newer.into();
+            self.generation.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[inline]
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Relaxed)
+    }
 }
 
 impl CatalogView<'_> {
@@ -146,6 +185,9 @@ impl CatalogView<'_> {
 
     /// Collects a role's privileges in this database, for a session in the past. `check` may interrupt that.
     ///
+    /// A recording of dependencies gets the existing objects, and not all of the catalogs. Later objects are in no
+    /// moment that is open yet.
+    ///
     /// # Errors
     /// Fails if `check` does, or if a catalog page cannot be read.
     pub fn collect_past_privileges(
@@ -157,16 +199,17 @@ impl CatalogView<'_> {
         roles.retain(|oid| !is_built_in(*oid) || [BOOTSTRAP_SUPERUSER, DATABASE_OWNER_ROLE].contains(oid));
         let (mut closed_schemas, mut functions, mut relations) =
             (BTreeSet::new(), BTreeMap::new(), BTreeMap::new());
-        for schema in self.scan::<PgNamespace>()? {
+        for (_, row) in scan_rows::<PgNamespace>(self.store)? {
+            let Some(schema) = self.namespace_by_oid(row.oid)? else { continue };
             closed_schemas.extend((!self.may_use_schema(role.oid, &schema)?).then_some(schema.oid));
         }
-        for function in self.scan::<PgProc>()?.iter().filter(|row| row.proacl.is_some()) {
+        for (_, function) in scan_rows::<PgProc>(self.store)?.iter().filter(|(_, row)| row.proacl.is_some()) {
             let acl = function.proacl.as_ref();
             let held =
                 self.privileges_on_object(role.oid, AclObjectKind::Function, function.proowner, acl)?;
             functions.insert(function.oid, held.contains(Privileges::EXECUTE));
         }
-        for class in self.scan::<PgClass>()?.iter().filter(|class| can_be_read(class)) {
+        for (_, class) in scan_rows::<PgClass>(self.store)?.iter().filter(|(_, class)| can_be_read(class)) {
             check()?;
             let access = self.todays_access(role.oid, class.oid)?;
             relations
@@ -186,13 +229,13 @@ impl CatalogView<'_> {
 
     /// Returns today's privileges of the session's role, if this is a session in the past that is limited to them.
     #[inline]
-    pub fn past_privileges(&self) -> Option<&PastPrivileges> {
-        self.session.past_privileges.as_deref()
+    pub fn past_privileges(&self) -> Option<Arc<PastPrivileges>> {
+        self.session.past_privileges.as_ref().map(|privileges| privileges.current.read().clone())
     }
 
     /// Like [`CatalogView::past_privileges`], if `role` is the session's.
     #[inline]
-    pub fn past_privileges_of(&self, role: Oid) -> Option<&PastPrivileges> {
+    pub fn past_privileges_of(&self, role: Oid) -> Option<Arc<PastPrivileges>> {
         self.past_privileges().filter(|privileges| privileges.role == role)
     }
 

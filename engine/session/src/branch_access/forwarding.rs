@@ -1,13 +1,14 @@
 //! The parent's side of a login to a branch or a moment, after the client has authenticated.
 
 use super::destination::{Destination, parse_moment};
-use super::past_login::PastLogin;
+use super::past_watch::PastWatch;
 use super::private_login::ForwardedLogin;
 use super::roles::ParentRoles;
 use crate::CancelSecret;
 use crate::instance::{Instance, SessionRegistration};
 use crate::login::{read_shared_catalogs, role_for_login};
 use crate::session::{ConnectionSlot, Session, SessionStart};
+use parking_lot::Mutex;
 use redoubt_buffer::run_blocking;
 use redoubt_catalog::{CatalogView, MANAGE_BRANCHES_ROLE};
 use redoubt_error::{PgError, PgResult, code};
@@ -24,6 +25,9 @@ pub struct ForwardedSession {
     registration: SessionRegistration,
     interrupts: Arc<Interrupts>,
     endpoint: BranchEndpoint,
+    instance: Arc<Instance>,
+    /// Today's privileges, for a session in the past.
+    past_watch: Option<Mutex<PastWatch>>,
 }
 
 impl ForwardedSession {
@@ -51,11 +55,7 @@ impl ForwardedSession {
         }
         show_in_activity(&registration, &start, role.oid, destination);
         let check = || interrupts.check();
-        // This comes first, so that nobody else can make the server open a moment.
-        let needs_privileges = matches!(destination, Destination::Moment(_)) && !role.rolsuper;
-        let read_privileges = || run_blocking(|| PastLogin::read(instance, &role, &database, &check));
-        let past_login = needs_privileges.then(read_privileges).transpose()?;
-        let (endpoint, roles, moment) = match destination {
+        let (endpoint, roles, moment, past_watch) = match destination {
             Destination::Branch(name) => {
                 let endpoint = run_blocking(|| {
                     let check_access = || check_may_connect(instance, role.oid, name, &manager.access(name)?);
@@ -64,18 +64,26 @@ impl ForwardedSession {
                     // Another branch may have taken the name meanwhile.
                     check_access().map(|()| endpoint)
                 });
-                (endpoint.map_err(as_login_error)?, Some(ParentRoles::read(instance)?), None)
+                (endpoint.map_err(as_login_error)?, Some(ParentRoles::read(instance)?), None, None)
             }
             Destination::Moment(text) => {
+                // This comes first, so that nobody else can make the server open a moment.
+                let database = PastWatch::check_login(instance, &role, &database)?;
                 let point = parse_moment(text, &instance.settings())?;
-                (run_blocking(|| manager.connect_past(&point, &check))?, None, Some(text.clone()))
+                let endpoint = run_blocking(|| manager.connect_past(&point, &check))?;
+                (
+                    endpoint,
+                    None,
+                    Some(text.clone()),
+                    Some(PastWatch::start(instance, &role, database, &check)?),
+                )
             }
         };
         let login = ForwardedLogin {
             role: role.oid,
             roles,
             moment,
-            past_login,
+            past_login: past_watch.as_ref().and_then(PastWatch::login).cloned(),
             cancel_key: (registration.process_id, registration.secret),
             parameters: start.parameters,
             client_address: start.client_address,
@@ -83,8 +91,26 @@ impl ForwardedSession {
             system_user: start.system_user,
             encryption: start.encryption,
         };
-        let login = serde_json::to_vec(&login).map_err(|error| PgError::internal(error.to_string()))?;
-        Ok((Self { registration, interrupts, endpoint }, login))
+        let (instance, past_watch) = (instance.clone(), past_watch.map(Mutex::new));
+        Ok((Self { registration, interrupts, endpoint, instance, past_watch }, to_json(&login)?))
+    }
+
+    /// Whether the session is in the past, and so needs [`ForwardedSession::check_privileges`].
+    pub fn is_in_past(&self) -> bool {
+        self.past_watch.is_some()
+    }
+
+    /// Returns a description for [`super::update_past_privileges`], if the role's privileges have changed since the
+    /// last call. That is cheap if they cannot have.
+    ///
+    /// # Errors
+    /// `42501` if the role may no longer read the past. The session must end after any error.
+    pub fn check_privileges(&self) -> PgResult<Option<Vec<u8>>> {
+        let Some(watch) = &self.past_watch else { return Ok(None) };
+        // A cancel request is meant for the client's statement.
+        let check = || if self.is_terminated() { self.interrupts.check() } else { Ok(()) };
+        let mut watch = watch.lock();
+        watch.refresh(&self.instance, &check)?.map(|login| to_json(&(self.cancel_key(), login))).transpose()
     }
 
     /// Returns the path of the branch's private socket. It is valid as long as this value lives.
@@ -119,10 +145,13 @@ impl ForwardedSession {
 
 /// Returns the instance's branch manager, or fails with `0A000` if it has none.
 pub(crate) fn branch_manager(instance: &Instance) -> PgResult<&Arc<dyn BranchManager>> {
-    instance.branch_manager().ok_or_else(|| match BranchMode::current() {
-        Some(_) => PgError::unsupported("managing branches from a branch or from the past")
-            .hint("Connect to the parent, without a suffix."),
-        None => PgError::unsupported("a branch of this kind of server"),
+    // A branch's manager is only for its queries of the past.
+    instance.branch_manager().filter(|_| BranchMode::current().is_none()).ok_or_else(|| {
+        match BranchMode::current() {
+            Some(_) => PgError::unsupported("managing branches from a branch or from the past")
+                .hint("Connect to the parent, without a suffix."),
+            None => PgError::unsupported("a branch of this kind of server"),
+        }
     })
 }
 
@@ -144,6 +173,10 @@ fn check_may_connect(instance: &Instance, role: Oid, name: &str, access: &Branch
     }
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied for branch \"{name}\""))
         .hint("A member of pg_manage_branches can allow a role to connect with redoubt_grant_branch."))
+}
+
+fn to_json(description: &impl serde::Serialize) -> PgResult<Vec<u8>> {
+    serde_json::to_vec(description).map_err(|error| PgError::internal(error.to_string()))
 }
 
 /// Gives an unknown branch the SQLSTATE of an unknown database, which drivers do not retry.

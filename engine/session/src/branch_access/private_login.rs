@@ -89,6 +89,7 @@ impl Session {
             ));
         }
         if let Some(moment) = login.moment {
+            session.accept_privilege_updates(login.cancel_key);
             session.settings.set_internal(Parameter::AsOf, &moment);
             session.become_read_only();
         }

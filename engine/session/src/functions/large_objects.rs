@@ -93,8 +93,10 @@ impl OpenLargeObject {
         if mode & (INV_READ | INV_WRITE) == 0 {
             return Err(invalid_parameter_error(format!("invalid flags for opening a large object: {mode}")));
         }
-        if env.catalog.past_privileges().is_some() {
-            return Err(PgError::unsupported("reading a large object in the past without being a superuser"));
+        // Anybody can create a large object with the OID of a dropped one, so today's privileges prove nothing.
+        if env.tx.catalog.has_past_privileges() {
+            return Err(PgError::unsupported("reading a large object in the past without being a superuser")
+                .hint("The option -B of pg_dump leaves large objects out."));
         }
         let writes = mode & INV_WRITE != 0;
         let snapshot = (!writes).then(|| env.scope.snapshot.clone());
