@@ -90,9 +90,7 @@ impl PastSession {
 /// Returns the severity, code and detail of a response's error.
 fn outcome(response: &[Message]) -> Result<(), String> {
     match response.iter().find(|message| message.kind == b'E') {
-        Some(error) => {
-            Err([b'S', b'C', b'M', b'D'].map(|field| error.error_field(field).unwrap_or_default()).join(" "))
-        }
+        Some(error) => Err(b"SCMD".map(|field| error.error_field(field).unwrap_or_default()).join(" ")),
         None if response.last().is_some_and(|last| last.kind == b'Z') => Ok(()),
         None => Err("closed".into()),
     }
