@@ -5,7 +5,8 @@ pub(crate) mod building;
 pub(crate) mod child;
 mod failure;
 mod folder;
-mod list;
+pub(crate) mod history;
+pub(crate) mod list;
 mod manager;
 mod process;
 mod remote;
@@ -31,6 +32,8 @@ use std::time::{Duration, Instant};
 /// Connects to a named socket in the directory of an instance, or of the writer for `None`, on whichever machine it runs.
 pub(crate) type ConnectToSocketFn = fn(&Path, Option<u16>, &str) -> io::Result<UnixStream>;
 
+/// The archive in a branch's data directory.
+pub(crate) const HISTORY_DIR: &str = "archive";
 /// How often idle processes are stopped and unused folders are deleted.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the list is read, to find the branches that have expired or that another process has dropped.
@@ -51,10 +54,15 @@ impl Drop for ManagerGuard {
     fn drop(&mut self) {
         MANAGER.lock().take();
         self.manager.children.end_all();
+        // The directory of a stopped server may be moved.
+        if let Err(error) = self.manager.store.folders.link_held_origins() {
+            tracing::warn!(%error, "a branch still depends on the archive");
+        }
     }
 }
 
-/// Gives a server its branch manager, which runs until the result is dropped. A branch has none.
+/// Gives a server its branch manager, which runs until the result is dropped. That of a branch is part of its
+/// [`history::History`].
 pub(crate) fn start(
     start: &ServerOptions,
     instance: &Arc<Instance>,
@@ -95,6 +103,7 @@ fn maintain(manager: &Manager, stopped: &mpsc::Receiver<()>) {
         if is_list_due {
             check_list_at = Instant::now() + LIST_CHECK_INTERVAL;
             outcome = outcome.and(manager.store.discard_unused_folders());
+            outcome = outcome.and(manager.store.folders.link_held_origins());
         }
         if is_list_due || last_error.is_none() {
             let error = outcome.and(manager.store.folders.empty_trash()).err().map(|error| error.to_string());

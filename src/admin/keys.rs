@@ -5,6 +5,7 @@ use crate::datadir::encryption;
 use crate::datadir::shared_config::{ConfigSyncLevel, SharedConfig};
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
+use crate::managed_branches::HISTORY_DIR;
 use crate::managed_branches::store::{self, BranchStore};
 use redoubt_archive::master_key_ids_in_folder;
 use std::collections::BTreeSet;
@@ -38,6 +39,7 @@ impl KeyStatus {
         };
         let keys_of_branch = |(name, data): (String, PathBuf)| -> Result<_> {
             let mut ids = read(&data.join(cloning::BASE_IMAGE_DIR))?.unwrap_or_default();
+            ids.extend(read(&data.join(HISTORY_DIR))?.unwrap_or_default());
             ids.insert(encryption::master_key_of(&data)?.to_string());
             Ok((name, ids))
         };

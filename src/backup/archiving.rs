@@ -10,12 +10,14 @@ use crate::instance::reports::ArchiverStatus;
 use metrics::{counter, gauge};
 use redoubt_archive::{
     Archive, ArchiveError, ArchiveLimits, ArchiveListingSource, ArchiveRequest, ArchivedConfigFiles,
-    Archiver, ArchiverHost, ArchiverReadFloorPin, CommitTimeFn, Location, PgLsn, StopReason, Time,
+    Archiver, ArchiverHost, ArchiverReadFloorPin, BranchOrigin, CommitTimeFn, Location, PgLsn, StopReason,
+    Time,
 };
 use redoubt_client::Volume;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page};
 use redoubt_protocol::ClusterLocation;
+use redoubt_session::branch_access::BranchMode;
 use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use redoubt_session::{ArchiveControl, ArchiverStatistics, Instance};
 use serde::{Deserialize, Serialize};
@@ -186,14 +188,14 @@ pub(crate) fn needs_writer_for_archiving(directory: &Path) -> bool {
 /// Makes the storage nodes retain the log that earlier writers have not archived. A writer must call this before its
 /// engine raises the read floor, the LSN below which the nodes may discard log.
 pub(crate) fn pin_unarchived_log(volume: &Volume, settings: &Settings) -> Result<()> {
-    if settings.text(Parameter::ArchiveMode) != "off" {
+    if settings.text(Parameter::ArchiveMode) != "off" || BranchMode::branch_name().is_some() {
         *UNARCHIVED_LOG_PIN.lock().expect("nothing panics under it") = Some(new_log_pin(volume)?);
     }
     Ok(())
 }
 
 fn new_log_pin(volume: &Volume) -> Result<ArchiverReadFloorPin> {
-    ArchiverReadFloorPin::start(volume).map_err(Error::ThreadSpawn)
+    ArchiverReadFloorPin::start(volume, BranchMode::branch_name().is_some()).map_err(Error::ThreadSpawn)
 }
 
 /// Starts archiving if the settings enable it. The writer calls this once its volume contains a database.
@@ -217,7 +219,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
         tracing::warn!(%location, "archive_command and archive_library are not used; see redoubt.archive_location");
     }
     let asked = Arc::clone(instance);
-    let archiver = spawn_archiver(volume, directory, move || asked.settings())?;
+    let archiver = spawn_archiver(volume, directory, None, move || asked.settings())?;
     let asked = Arc::downgrade(instance);
     let interval_s =
         move || asked.upgrade().map_or(0, |asked| asked.settings().int(Parameter::ArchiveDrillInterval));
@@ -253,7 +255,7 @@ pub(crate) fn resume_for_stopped_cluster(volume: &Volume, directory: &Path) -> R
         settings.set_base_value(&format!("redoubt.archive_{name}"), value, SettingSource::CommandLine)?;
     }
     let settings = Arc::new(settings);
-    spawn_archiver(volume, directory, move || Arc::clone(&settings))
+    spawn_archiver(volume, directory, None, move || Arc::clone(&settings))
 }
 
 /// Archives the last records and stops the archiver. Call this after sessions have ended and before the volume is
@@ -345,9 +347,11 @@ pub(crate) fn update_archive_metrics() {
     }
 }
 
-fn spawn_archiver(
+/// Starts an archiver, without the services and the status that [`start`] adds.
+pub(crate) fn spawn_archiver(
     volume: &Volume,
     directory: &Path,
+    branch_origin: Option<BranchOrigin>,
     settings: impl Fn() -> Arc<Settings> + Send + 'static,
 ) -> Result<Archiver> {
     let location = Location::parse(settings().text(Parameter::ArchiveLocation), directory)?;
@@ -362,6 +366,7 @@ fn spawn_archiver(
         directory: directory.into(),
         volume: volume.clone(),
         cluster_identity,
+        branch_origin,
     };
     Archiver::start(volume, pin, location, buffer_bytes, server).map_err(Error::ThreadSpawn)
 }
@@ -375,6 +380,7 @@ struct WriterArchiverHost {
     directory: PathBuf,
     volume: Volume,
     cluster_identity: ClusterLocation,
+    branch_origin: Option<BranchOrigin>,
 }
 
 impl ArchiverHost for WriterArchiverHost {
@@ -426,6 +432,10 @@ impl ArchiverHost for WriterArchiverHost {
 
     fn cluster_identity(&self) -> ClusterLocation {
         self.cluster_identity
+    }
+
+    fn branch_origin(&self) -> Option<&BranchOrigin> {
+        self.branch_origin.as_ref()
     }
 }
 

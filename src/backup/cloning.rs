@@ -267,12 +267,16 @@ pub(crate) fn create_volume(
 ) -> Result<()> {
     let new = NewVolume { segment_pages: base_image.manifest().segment_pages, base_lsn: base_image.lsn() };
     let page_count = pages_in_use(&base_image.read_page(PageId::new(0))?);
-    offline::with_volume(dir, Some(new), settings, |volume| {
+    let initialize = |volume: &Volume| {
+        // A branch archives its log from the first record on, so the nodes must keep it until they have stopped.
+        let follower = volume.follow_log(0, || ());
+        follower.pin_read_floor(Lsn::ZERO);
         base_image.initialize_clone(volume, page_count)?;
         progress::mark_step("volume-filled");
         volume.attach_base_image(&base_image_opener(dir.path()))?;
-        branch::open_and_record_branch(volume, source)
-    })
+        branch::open_and_record_branch(volume, source).map(|()| follower)
+    };
+    offline::with_volume(dir, Some(new), settings, initialize).map(drop)
 }
 
 /// Returns a function that opens the origin of the clone in `dir` (the data shared with its parent), for

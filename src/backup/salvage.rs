@@ -72,7 +72,7 @@ pub(crate) fn run(
     )?;
     let segment_pages = salvage.geometry.segment_pages();
     restore::check_openable(
-        &Manifest { format_version: directory::FORMAT_VERSION, segment_pages },
+        &Manifest { format_version: directory::FORMAT_VERSION, segment_pages, omits_inherited_pages: false },
         &control,
     )?;
     restore::create_atomically(directory, mode, None, |dir| {

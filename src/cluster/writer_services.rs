@@ -61,9 +61,9 @@ impl WriterServices {
         if instance.cluster().is_some() {
             reload::reload_archive_settings(start, instance);
         }
-        archiving::start(&volume, instance, &start.directory)?;
-        // A branch fetches only what it reads, and is never detached.
+        // A branch starts its own archiver. It fetches only what it reads, and is never detached.
         if BranchMode::current().is_none() {
+            archiving::start(&volume, instance, &start.directory)?;
             cloning::start_clone_maintenance_thread(&volume, engine.pool(), &start.directory)?;
         }
         crate::managed_branches::serve_requests();

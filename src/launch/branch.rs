@@ -8,7 +8,10 @@ use crate::error::{Error, Result};
 use crate::instance::server::BoundServer;
 use crate::instance::storage::open_embedded;
 use crate::managed_branches::child::ChildProcess;
+use crate::managed_branches::history::History;
+use crate::managed_branches::list::OpeningPoint;
 use crate::{cluster, progress, signals};
+use redoubt_archive::Time;
 use redoubt_page::Lsn;
 use std::sync::Arc;
 
@@ -38,12 +41,15 @@ fn build_and_serve(process: &Arc<ChildProcess>) -> Result<()> {
     let (server, engine) = assemble_writer(start, &found, ProcessMode::Embedded, front, &volume)?;
     let writing =
         WriterServices::start(storage, &engine, &server.instance, start, &process.socket_directory())?;
+    let history = History::start(process, &volume, &server.instance, cluster::connect_to_socket)?;
     if let Some(build) = build {
         build.prepare(&server.instance)?;
         progress::mark_step("branch-prepared");
     }
-    if let Some(origin) = origin.filter(|_| !process.serves_clients()) {
+    if let Some(mut origin) = origin.filter(|_| !process.serves_clients()) {
         server.instance.shut_down();
+        origin.opened = Some(OpeningPoint { lsn: volume.vdl().get(), unix_time_us: Time::now().0 });
+        drop(history);
         writing.stop()?;
         process.report(Ok(origin));
         return Ok(());
@@ -58,5 +64,6 @@ fn build_and_serve(process: &Arc<ChildProcess>) -> Result<()> {
         process.refuse_new_users();
     };
     server.run(Arc::new(volume.clone().into()), nodes, ended);
+    drop(history);
     writing.stop()
 }

@@ -12,7 +12,7 @@ use crate::backup::restore::RecoveryTarget;
 use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::requests::RequestConnection;
 use crate::datadir::topology::DataDirectory;
-use crate::datadir::{copies, disk_space, settings};
+use crate::datadir::{copies, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_archive::{
     Archive, ArchiveError, ArchiveListingSource, ArchiveRequest, BaseImage, RestorePlan, RestoreTarget, Time,
@@ -26,6 +26,9 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The largest volume whose clone waits for its links. There are up to 16 objects for every 4 MB.
+const MAX_BYTES_TO_LINK_AT_ONCE: u64 = 256 << 20;
+
 /// How to build a clone.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BuildSpec {
@@ -37,8 +40,8 @@ pub(crate) struct BuildSpec {
 /// Where a new clone's origin comes from.
 #[derive(Serialize, Deserialize)]
 pub(super) enum OriginSource {
-    /// The archive of the cluster in `parent`.
-    Archive { parent: PathBuf, point: BranchPoint },
+    /// The archive of the cluster in `parent`. For a moment, that may be a branch.
+    Archive { parent: PathBuf, is_branch: bool, point: BranchPoint },
     /// The origin of an existing branch, which may be older than the archive's window.
     Branch { folder: Folder, origin: OriginSummary },
 }
@@ -66,9 +69,12 @@ impl BuildSpec {
         // More copies on the same disk would protect against little.
         copies::record_copy_count(&data, Some(CopyCount::One))?;
         let (image, origin) = match &self.source {
-            OriginSource::Archive { parent, point } => {
-                let (archive, plan) = plan_clone(parent, point, connect)?;
-                create_origin(process, &archive, &plan.with_packed_changes())?
+            OriginSource::Archive { parent, is_branch, point } => {
+                let (mut archive, plan) = plan_clone(parent, point, connect)?;
+                archive.set_origin_directory(parent.join(cloning::BASE_IMAGE_DIR));
+                // A branch's archive goes with the branch, and a hold could not be released then.
+                let links_at_once = *is_branch || plan.volume_bytes() <= MAX_BYTES_TO_LINK_AT_ONCE;
+                create_origin(process, &archive, &plan.with_packed_changes(), links_at_once)?
             }
             OriginSource::Branch { folder: old, origin } => {
                 folder.share_hold_of(old)?;
@@ -126,18 +132,19 @@ fn flush_archiver(parent: &Path, connect: ConnectToSocketFn) -> Result<Lsn> {
     flushed.map(Lsn::new).context("could not archive the latest commits")
 }
 
-/// Creates an origin that links to the archive's objects if they are on the same disk, and otherwise reads them on
-/// demand.
+/// Creates an origin that reads the archive's objects on demand, or that links to them if they are on the same disk and
+/// `links_at_once` is set.
 fn create_origin(
     process: &ChildProcess,
     archive: &Archive,
     plan: &RestorePlan,
+    links_at_once: bool,
 ) -> Result<(BaseImage, OriginSummary)> {
     let folder = &process.spec.folder;
-    let can_link = archive.location().directory().is_some_and(|at| disk_space::is_same_disk(at, &folder.0));
-    let mode = if can_link { FetchMode::LinkOrCopy } else { FetchMode::OnDemand };
+    let is_linked = links_at_once && folder.can_link_to(archive.location());
+    let mode = if is_linked { FetchMode::LinkOrCopy } else { FetchMode::OnDemand };
     let image = cloning::create_origin(archive, plan, mode, &folder.data_dir())?;
-    let mut origin = OriginSummary { lsn: image.lsn().get(), held_bytes: 0 };
+    let mut origin = OriginSummary { lsn: image.lsn().get(), ..OriginSummary::default() };
     // A moment's hold stays unconfirmed, so that it expires if this machine is lost. A branch publishes its index, so
     // that the archive keeps only the objects that the branch needs.
     if let Some(hold) = image.retention_hold().filter(|_| process.spec.name.is_some()) {

@@ -3,7 +3,7 @@
 use super::building::BuildSpec;
 use super::failure::Failure;
 use super::folder::Folder;
-use super::list::OriginSummary;
+use super::list::{OpeningPoint, OriginSummary};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, RequestConnection};
 use crate::error::{Error, Result};
@@ -41,6 +41,8 @@ pub(crate) struct ChildSpec {
     pub(super) cache_bytes: u64,
     /// The free disk space below which the process stops. `None` stands for the disk's margin.
     pub(super) disk_reserve_bytes: Option<u64>,
+    /// Where the past of a branch begins, once it has been built.
+    pub(super) opened: Option<OpeningPoint>,
     /// Set if the folder has no clone yet.
     pub(crate) build: Option<BuildSpec>,
 }
@@ -53,6 +55,8 @@ pub(super) enum ControlRequest {
         has_outside_access: bool,
     },
     Stop,
+    /// Stops a process whose folder is about to be deleted.
+    Discard,
 }
 
 /// This process, as a branch or a moment.
@@ -62,6 +66,7 @@ pub(crate) struct ChildProcess {
     /// The open folder, through which the sockets have short paths.
     folder_handle: File,
     is_serving: AtomicBool,
+    is_discarded: AtomicBool,
 }
 
 impl ChildSpec {
@@ -86,7 +91,8 @@ impl ChildProcess {
         // When memory runs out, the kernel should kill a branch and not its parent.
         let _not_permitted = fs::write("/proc/self/oom_score_adj", "1000");
         let folder_handle = File::open(&spec.folder.0)?;
-        let process = Arc::new(Self { spec, lifeline, folder_handle, is_serving: AtomicBool::new(false) });
+        let (is_serving, is_discarded) = Default::default();
+        let process = Arc::new(Self { spec, lifeline, folder_handle, is_serving, is_discarded });
         process.stop_if_disk_is_low();
         let (orphaned, watched) = (process.clone(), process.clone());
         signals::on_stdin_closed(move || orphaned.stop()).map_err(Error::ThreadSpawn)?;
@@ -134,13 +140,14 @@ impl ChildProcess {
                 call.respond(Ok(start_lsn));
             }
             _ => {
+                process.is_discarded.fetch_or(matches!(request, ControlRequest::Discard), Ordering::SeqCst);
                 drop(call);
                 process.stop();
             }
         };
         requests::serve(&self.spec.folder.0, CONTROL_SOCKET, handle)?;
         self.is_serving.store(true, Ordering::SeqCst);
-        self.report(Ok(OriginSummary { lsn: start_lsn, held_bytes: 0 }));
+        self.report(Ok(OriginSummary { lsn: start_lsn, ..OriginSummary::default() }));
         Ok(())
     }
 
@@ -154,6 +161,11 @@ impl ChildProcess {
     /// Whether the parent has been told that clients may connect.
     pub(crate) fn is_serving(&self) -> bool {
         self.is_serving.load(Ordering::SeqCst)
+    }
+
+    /// Whether the process is stopping for a reset or a drop.
+    pub(super) fn is_discarded(&self) -> bool {
+        self.is_discarded.load(Ordering::SeqCst)
     }
 
     /// Makes the next login start a new process, once this one has ended.

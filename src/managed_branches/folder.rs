@@ -2,15 +2,15 @@
 //! describes the locks.
 
 use super::child::{CONTROL_SOCKET, ControlRequest};
-use super::poll;
+use super::{HISTORY_DIR, poll};
 use crate::backup::location::directory_identity;
 use crate::datadir::origin::BASE_IMAGE_DIR;
 use crate::datadir::process_discovery::{self, ProcessKind};
 use crate::datadir::requests::{self, RequestConnection};
-use crate::datadir::{directory, encryption};
+use crate::datadir::{directory, disk_space, encryption};
 use crate::error::{Context, Result};
 use crate::progress;
-use redoubt_archive::{BaseImage, RetentionHoldRef};
+use redoubt_archive::{BaseImage, Location, RetentionHoldRef};
 use redoubt_crypto::TRAILER_BYTES;
 use redoubt_protocol::ClusterLocation;
 use redoubt_session::branches::{InitScript, InterruptCheck};
@@ -88,6 +88,11 @@ impl Folders {
         Self(dir.join(BRANCHES_DIR))
     }
 
+    /// Returns the directory that contains a folder.
+    pub(super) fn around(folder: &Folder) -> Self {
+        Self(folder.0.parent().expect("a folder is in a directory").into())
+    }
+
     pub(super) fn exist(&self) -> bool {
         self.0.exists()
     }
@@ -104,6 +109,26 @@ impl Folders {
         let is_of_kind =
             |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(kind.prefix());
         Ok(entries.into_iter().filter(is_of_kind).map(|entry| Folder(entry.path())).collect())
+    }
+
+    /// Returns the folder of a moment of the parent, or of the branch in the folder `branch`.
+    pub(super) fn moment(&self, branch: Option<&Folder>, key: &str) -> Folder {
+        match branch.and_then(|branch| branch.0.file_name()) {
+            Some(name) => self.get(FolderKind::Moment, format!("{}-{key}", name.display())),
+            None => self.get(FolderKind::Moment, key),
+        }
+    }
+
+    /// Moves the moments of a branch whose process has ended to the trash. They have links to its archive.
+    pub(super) fn discard_moments_of(&self, branch: &Folder, check: InterruptCheck<'_>) -> Result<()> {
+        let prefix = self.moment(Some(branch), "").0.into_os_string();
+        let is_its =
+            |moment: &&Folder| moment.0.as_os_str().as_encoded_bytes().starts_with(prefix.as_encoded_bytes());
+        let moments = self.list(FolderKind::Moment)?;
+        moments
+            .iter()
+            .filter(is_its)
+            .try_for_each(|moment| moment.close_if_idle(self, FolderKind::Moment, check).map(drop))
     }
 
     /// Creates a folder unless it exists. Not even the group may enter it, because its socket asks for no password.
@@ -148,6 +173,28 @@ impl Folders {
         outcomes.fold(Ok(()), Result::and)
     }
 
+    /// Replaces the holds of branches by links, if the archive is on the same disk. A branch then no longer depends on
+    /// where the archive is.
+    pub(super) fn link_held_origins(&self) -> Result<()> {
+        let link = |folder: &Folder| -> Result<()> {
+            let Some(stored) = folder.read_hold()? else { return Ok(()) };
+            // Its builder has the start lock.
+            if !folder.can_link_to(&stored.hold.location()?) || folder.try_lock_start()?.is_none() {
+                return Ok(());
+            }
+            let _alone = self.lock_trash()?;
+            let Some(stored) = folder.read_hold()? else { return Ok(()) };
+            BaseImage::fetch_published_objects(&folder.origin_dir())?;
+            progress::mark_step("branch-linked");
+            self.release_unless_needed(folder, &stored)?;
+            Ok(fs::remove_file(folder.0.join(HOLD_FILE))?)
+        };
+        let unless_dropped = |folder: &Folder| {
+            link(folder).or_else(|error| if folder.0.exists() { Err(error) } else { Ok(()) })
+        };
+        self.list(FolderKind::Branch)?.iter().map(unless_dropped).fold(Ok(()), Result::and)
+    }
+
     fn lock_trash(&self) -> Result<File> {
         let file = open_lock_file(&self.0.join(TRASH_LOCK))?;
         Ok(file.lock().map(|()| file)?)
@@ -160,17 +207,23 @@ impl Folders {
         };
         match folder.read_hold()? {
             // The space is freed first, because the archive may be unreachable.
-            Some(stored) => remove(&folder.data_dir()).and_then(|()| self.release_unless_needed(&stored))?,
+            Some(stored) => {
+                remove(&folder.data_dir()).and_then(|()| self.release_unless_needed(folder, &stored))?
+            }
             None => BaseImage::release_hold_of_abandoned_image(&folder.origin_dir())?,
         }
         progress::mark_step("branch-hold-released");
         remove(&folder.0)
     }
 
-    fn release_unless_needed(&self, StoredHold { hold, taken_in }: &StoredHold) -> Result<()> {
+    fn release_unless_needed(
+        &self,
+        folder: &Folder,
+        StoredHold { hold, taken_in }: &StoredHold,
+    ) -> Result<()> {
         // After a reset to its start, a branch's new folder has the hold of the old one.
         for other in self.list(FolderKind::Branch)? {
-            if other.read_hold()?.is_some_and(|other| other.hold == *hold) {
+            if other != *folder && other.read_hold()?.is_some_and(|other| other.hold == *hold) {
                 return Ok(());
             }
         }
@@ -180,7 +233,7 @@ impl Folders {
         }
         tracing::warn!(
             hold = hold.created_at().0,
-            "a deleted branch's hold on the archive stays, because this directory is a copy of the one that took it"
+            "a branch's hold on the archive stays, because this directory is a copy of the one that took it"
         );
         Ok(())
     }
@@ -195,6 +248,10 @@ impl Folder {
         self.data_dir().join(BASE_IMAGE_DIR)
     }
 
+    pub(super) fn can_link_to(&self, archive: &Location) -> bool {
+        archive.directory().is_some_and(|at| disk_space::is_same_disk(at, &self.0))
+    }
+
     pub(super) fn write_hold(&self, hold: RetentionHoldRef) -> Result<()> {
         let ClusterLocation { id, path_hash, device_id } = directory_identity(&self.0.join(".."))?;
         self.write_json(HOLD_FILE, &StoredHold { hold, taken_in: [id, path_hash, device_id] })
@@ -203,6 +260,10 @@ impl Folder {
     /// Gives this folder the hold of `old`, if that has one.
     pub(super) fn share_hold_of(&self, old: &Self) -> Result<()> {
         old.read_hold()?.map_or(Ok(()), |stored| self.write_json(HOLD_FILE, &stored))
+    }
+
+    pub(super) fn has_hold(&self) -> bool {
+        self.0.join(HOLD_FILE).exists()
     }
 
     fn read_hold(&self) -> Result<Option<StoredHold>> {
@@ -304,9 +365,17 @@ impl Folder {
     /// Stops the folder's process, and waits for its end. The caller must hold a lock that keeps others from starting
     /// one.
     pub(super) fn stop_process(&self, check: InterruptCheck<'_>) -> Result<()> {
+        self.stop_process_by(&ControlRequest::Stop, check)
+    }
+
+    /// Like [`Self::stop_process`], for a folder that is about to be deleted.
+    pub(super) fn discard_process(&self, check: InterruptCheck<'_>) -> Result<()> {
+        self.stop_process_by(&ControlRequest::Discard, check)
+    }
+
+    fn stop_process_by(&self, request: &ControlRequest, check: InterruptCheck<'_>) -> Result<()> {
         if let Some(mut control) = self.connect_to_process()? {
-            let _it_has_ended =
-                control.write_all((serde_json::to_string(&ControlRequest::Stop)? + "\n").as_bytes());
+            let _it_has_ended = control.write_all((serde_json::to_string(request)? + "\n").as_bytes());
         }
         self.wait_for_exit(check)
     }
@@ -348,13 +417,16 @@ impl Folder {
         Ok(true)
     }
 
-    /// Returns the disk space of the files that have no other link, and of those that have.
+    /// Returns the disk space of the files that have no other link, and of those that have. The branch's own archive
+    /// counts as the former, although its moments link to it.
     pub(super) fn measure(&self) -> (u64, u64) {
         let (mut own_bytes, mut shared_bytes, mut pending) = (0, 0, vec![self.0.clone()]);
+        let history = self.data_dir().join(HISTORY_DIR);
         while let Some(dir) = pending.pop() {
+            let is_history = dir.starts_with(&history);
             for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
                 let Ok(file) = entry.metadata() else { continue };
-                let is_shared = file.is_file() && file.nlink() > 1;
+                let is_shared = file.is_file() && file.nlink() > 1 && !is_history;
                 *(if is_shared { &mut shared_bytes } else { &mut own_bytes }) += file.blocks() * 512;
                 pending.extend(file.is_dir().then(|| entry.path()));
             }

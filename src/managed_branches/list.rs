@@ -45,8 +45,17 @@ pub(super) struct BranchRecord {
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OriginSummary {
     pub(super) lsn: u64,
-    /// The size of the base backup that the clone holds in the archive, or 0 if it has links to the objects.
+    /// The size of the base backup that the clone holds in the archive, or 0 if it has had links to the objects from the start.
     pub(super) held_bytes: u64,
+    /// The end of a branch's preparation, which its builder reports.
+    pub(crate) opened: Option<OpeningPoint>,
+}
+
+/// The point of a branch's own log and clock at which its past begins.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct OpeningPoint {
+    pub(crate) lsn: u64,
+    pub(crate) unix_time_us: i64,
 }
 
 impl BranchRecord {

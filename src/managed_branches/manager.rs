@@ -3,7 +3,7 @@
 use super::building::{BuildSpec, InitSpec, OriginSource};
 use super::child::{ChildSpec, PORT};
 use super::failure::to_sql_error;
-use super::folder::{Folder, FolderKind, Lease};
+use super::folder::{Folder, FolderKind, Folders, Lease};
 use super::list::{self, BranchList, BranchRecord, FolderId, OriginSummary, sql_error};
 use super::process::Children;
 use super::requests::Request;
@@ -46,6 +46,8 @@ pub(super) struct Manager {
     pub(super) connect_to_socket: ConnectToSocketFn,
     pub(super) serves_requests: std::sync::Once,
     instance: Weak<Instance>,
+    /// In a branch's process, the branch's folder. Such a manager is asked only for moments.
+    branch: Option<Folder>,
 }
 
 impl Manager {
@@ -60,7 +62,20 @@ impl Manager {
             connect_to_socket,
             serves_requests: std::sync::Once::new(),
             instance: Arc::downgrade(instance),
+            branch: None,
         })
+    }
+
+    /// Returns the manager of a branch's moments. Their folders are among the parent's, so they take its slots, and its
+    /// maintenance drops them.
+    pub(super) fn for_branch(
+        folder: &Folder,
+        instance: &Arc<Instance>,
+        connect: ConnectToSocketFn,
+    ) -> Result<Self> {
+        let mut manager = Self::new(&folder.data_dir(), instance, connect)?;
+        (manager.store.folders, manager.branch) = (Folders::around(folder), Some(folder.clone()));
+        Ok(manager)
     }
 
     pub(super) fn create_branch(&self, new: &NewBranch, check: InterruptCheck<'_>) -> Result<()> {
@@ -170,7 +185,8 @@ impl Manager {
                 {
                     return Ok(None);
                 }
-                let spec = self.child_spec(&folder, Some(name), has_outside_access, None)?;
+                let mut spec = self.child_spec(&folder, Some(name), has_outside_access, None)?;
+                spec.opened = record.origin.opened;
                 self.run_child(&spec, LOGIN_SLOT_WAIT, check).map(Some)
             })
         };
@@ -184,7 +200,7 @@ impl Manager {
             _ => return Err(PgError::unsupported("a moment that is neither a time nor an LSN").into()),
         };
         self.check_has_archive()?;
-        let (folders, folder) = (&self.store.folders, self.store.folders.get(FolderKind::Moment, key));
+        let (folders, folder) = (&self.store.folders, self.store.folders.moment(self.branch.as_ref(), &key));
         let attempt = || {
             folders.create(&folder)?;
             self.try_connect(&folder, false, || {
@@ -339,6 +355,7 @@ impl Manager {
             disk_reserve_bytes: u64::try_from(parent.int(Parameter::BranchDiskReserve))
                 .ok()
                 .map(|mb| mb << 20),
+            opened: None,
             build,
         })
     }
@@ -358,14 +375,15 @@ impl Manager {
 
     fn archive_source(&self, point: &BranchPoint) -> Result<OriginSource> {
         self.check_has_archive()?;
-        Ok(OriginSource::Archive { parent: self.store.directory.clone(), point: point.clone() })
+        let (parent, is_branch) = (self.store.directory.clone(), self.branch.is_some());
+        Ok(OriginSource::Archive { parent, is_branch, point: point.clone() })
     }
 
     fn check_has_archive(&self) -> Result<()> {
         if self.store.directory.join(PRIMARY_ARCHIVE_FILE).exists() {
             return Err(PgError::unsupported("a branch or a query of the past on a standby").into());
         }
-        if self.settings()?.text(Parameter::ArchiveMode) == "off" {
+        if self.branch.is_none() && self.settings()?.text(Parameter::ArchiveMode) == "off" {
             let error = PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "the cluster has no archive");
             let hint =
                 "Branches and queries of the past need one. Set archive_mode = on, and restart the server.";
@@ -442,6 +460,11 @@ impl BranchManager for Manager {
     }
 
     fn connect_past(&self, point: &BranchPoint, check: InterruptCheck<'_>) -> PgResult<BranchEndpoint> {
-        self.connect_to_moment(point, check).map_err(to_sql_error)
+        self.connect_to_moment(point, check).map_err(to_sql_error).map_err(|error| {
+            match self.branch.is_some() && error.code() == code::INVALID_PARAMETER_VALUE {
+                true => error.hint("A branch has no past from before it was created or last reset."),
+                false => error,
+            }
+        })
     }
 }

@@ -1,6 +1,7 @@
 //! The settings of a branch's process. It takes those of its parent that affect how SQL behaves, and none that name a
 //! port or a place to write to.
 
+use super::HISTORY_DIR;
 use redoubt_page::PAGE_BYTES;
 use redoubt_session::settings::{Context, Parameter, SettingSource, Settings};
 
@@ -18,7 +19,12 @@ const INHERITED_SERVER_PARAMETERS: &[&str] = &[
     "max_wal_senders",
     "pg_stat_statements.",
     "rds.",
+    "redoubt.archive_head_lag",
+    "redoubt.archive_retention",
+    "redoubt.archive_size",
+    "redoubt.branch_",
     "redoubt.io_method",
+    "redoubt.max_moments",
     "redoubt.tsearch_data",
     "reserved_connections",
     "shared_preload_libraries",
@@ -28,10 +34,13 @@ const INHERITED_SERVER_PARAMETERS: &[&str] = &[
     "wal_level",
 ];
 
-/// The settings that keep a branch's process private and small. Its file caches would outlast it, so it has none.
+/// The settings that keep a branch's process private and small. Its file caches would outlast it, so it has none. Its
+/// archive serves only queries of the past, so `archive_mode` is off, and with it restore points and snapshots.
 const FIXED_SETTINGS: &[&str] = &[
     "listen_addresses=",
     "archive_mode=off",
+    "redoubt.archive_buffers=32MB",
+    "redoubt.archive_scrub_rate=0",
     "redoubt.shards=1",
     "redoubt.log_size=256MB",
     "redoubt.file_cache_size=0",
@@ -62,9 +71,14 @@ pub(super) fn for_child(parent: &Settings) -> Vec<String> {
         .map(|one| format!("{}={}", one.definition().name, parent.pg_settings_values(*one).0));
     let custom = parent.custom_names().filter_map(|name| Some(format!("{name}={}", parent.show(name).ok()?)));
     let memory_kb = parent.int(Parameter::BranchMemoryLimit);
-    let sizes = [
+    let computed = [
+        format!("redoubt.archive_location={HISTORY_DIR}"),
         format!("redoubt.memory_limit={memory_kb}"),
         format!("shared_buffers={}", memory_kb / 4 * 1024 / PAGE_BYTES as i64),
     ];
-    known.chain(custom).chain(sizes).chain(FIXED_SETTINGS.iter().map(|setting| setting.to_string())).collect()
+    known
+        .chain(custom)
+        .chain(computed)
+        .chain(FIXED_SETTINGS.iter().map(|setting| setting.to_string()))
+        .collect()
 }

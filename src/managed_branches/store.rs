@@ -124,7 +124,8 @@ impl BranchStore {
             if !list.unused_folders.contains(&id) {
                 return Ok(());
             }
-            folder.stop_process(check)?;
+            folder.discard_process(check)?;
+            self.folders.discard_moments_of(&folder, check)?;
             progress::mark_step("branch-stopped");
             self.folders.discard(&folder)?;
             self.folders.sync()?;
@@ -166,6 +167,7 @@ impl BranchStore {
     fn describe(&self, name: String, record: BranchRecord) -> BranchInfo {
         let folder = self.folder(record.folder);
         let (own_bytes, linked_bytes) = folder.as_ref().map_or((0, 0), Folder::measure);
+        let is_held = folder.as_ref().is_none_or(Folder::has_hold);
         BranchInfo {
             name,
             state: match folder {
@@ -179,7 +181,7 @@ impl BranchStore {
             start_lsn: Lsn::new(record.origin.lsn),
             has_init_script: record.has_init_script,
             own_bytes,
-            shared_bytes: record.origin.held_bytes.max(linked_bytes),
+            shared_bytes: if is_held { record.origin.held_bytes } else { linked_bytes },
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests `redoubt branch`: what a branch holds after each command, and when it has a process. `branches` is about
 //! something else, the fork in history that a restore or a backtrack makes.
 
+mod history;
 mod kills;
 mod limits;
 mod survival;

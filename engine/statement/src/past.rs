@@ -37,10 +37,14 @@ impl StatementEnv<'_> {
             return Err(past_in_definition_error());
         }
         self.tx.state.modes.past_reads.record();
-        if BranchMode::current().is_some() {
-            return Err(PgError::unsupported("FOR SYSTEM_TIME AS OF on a branch or on a moment of the past")
-                .detail("The past comes from the archive, and only the parent cluster has one.")
-                .hint("To read the parent's past, connect to the parent, without a suffix."));
+        if BranchMode::is_moment() {
+            return Err(PgError::unsupported("FOR SYSTEM_TIME AS OF in a session in the past")
+                .hint("Connect to the present, without a time or an LSN."));
+        }
+        if BranchMode::current().is_some() && self.scope.session_info().shared.branch_manager.get().is_none()
+        {
+            return Err(PgError::unsupported("FOR SYSTEM_TIME AS OF in an init script")
+                .detail("A branch's past begins when its init script has ended."));
         }
         // This comes first, so that nobody else can make the server open a moment.
         check_may_read_past(self.scope.catalog(), self.scope.session_info().user_oid())?;

@@ -7,6 +7,7 @@ mod session;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::num::NonZeroU64;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ use crate::ArchivedConfigFiles;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::name::ArchiveObjectName;
+use crate::ownership;
 use crate::point_in_time::{PointInTime, Time};
 use crate::restore::CommitTimeFn;
 use crate::retention::ArchiveLimits;
@@ -62,6 +64,18 @@ pub enum StopReason {
     ClusterShutdown,
 }
 
+/// The origin of a branch, which takes the place of its first base backup. See rule 18 in this crate's README.
+#[derive(Clone, Debug)]
+pub struct BranchOrigin {
+    /// The origin's directory.
+    pub directory: PathBuf,
+    /// The origin's LSN.
+    pub lsn: Lsn,
+    /// The end of the branch's preparation, before which nothing may be restored. `None` while the branch is being
+    /// prepared. The archiver then stores only log.
+    pub opened: Option<PointInTime>,
+}
+
 /// The interface through which the archiver calls the server.
 pub trait ArchiverHost: Send + 'static {
     /// Returns the current archive settings.
@@ -85,6 +99,8 @@ pub trait ArchiverHost: Send + 'static {
     fn on_caught_up(&self);
     /// Returns the identity that distinguishes this cluster from its copies.
     fn cluster_identity(&self) -> ClusterLocation;
+    /// Returns the volume's origin, if the volume is a branch's.
+    fn branch_origin(&self) -> Option<&BranchOrigin>;
 }
 
 /// A request to the archiver. The response is an LSN that the archive can be restored to. That LSN is at or above the
@@ -289,6 +305,14 @@ struct Worker {
 impl Worker {
     fn run(&self, calls: &Receiver<ArchiverMessage>) {
         let (mut session, mut requests, mut pause) = (None, Vec::new(), Duration::ZERO);
+        if self.host.branch_origin().is_some() {
+            // A branch starts because a client waits for it, so its first queries get the disk first. It may stop again
+            // within that pause, and the nodes should discard old log all the same.
+            pause = POLL_INTERVAL;
+            let archived_lsn = ownership::last_heartbeat_lsn(&self.location, self.follower.metadata());
+            self.log_pin.on_archived(archived_lsn.unwrap_or_default());
+            self.log_pin.wake();
+        }
         let (mut stop, mut logged, mut worked) = (None, None, Instant::now());
         while stop.is_none() {
             for call in calls.recv_timeout(pause).into_iter().chain(calls.try_iter()) {

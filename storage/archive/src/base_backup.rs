@@ -30,6 +30,9 @@ pub struct Manifest {
     pub format_version: u32,
     /// The number of pages in each segment.
     pub segment_pages: u64,
+    /// Whether the volume is a branch's, whose backups omit the pages that it still reads from its origin.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub omits_inherited_pages: bool,
 }
 
 /// The content of an [`ObjectKind::BaseBackup`] object. Archive format 3 wrote only `manifest`.
@@ -90,6 +93,8 @@ pub(crate) struct RunningBackup {
     pub(crate) unsent_parts: Vec<(ArchiveObjectName, Vec<u8>)>,
     /// The highest LSN of the pages that have been read.
     pub(crate) highest_page_lsn: Lsn,
+    /// For a branch, the LSN of its origin. Pages that have no later record are left out.
+    origin_lsn: Option<Lsn>,
 }
 
 impl RunningBackup {
@@ -101,7 +106,12 @@ impl RunningBackup {
             scanned_lsn: name.after_lsn,
             unsent_parts: Vec::new(),
             highest_page_lsn: Lsn::ZERO,
+            origin_lsn: None,
         }
+    }
+
+    pub(crate) fn with_origin_lsn(self, origin_lsn: Option<Lsn>) -> Self {
+        Self { origin_lsn, ..self }
     }
 
     /// Starts an incremental backup. Its set of changed pages starts as that of the previous incremental backup, or
@@ -135,7 +145,7 @@ impl RunningBackup {
 
     /// Scans more of the log for changed pages. Returns whether the backup should stay incremental: false if the log
     /// has a gap, or if a third of the pages have changed. Freed pages count as changed, so that a large dropped table
-    /// eventually leaves the archive.
+    /// eventually leaves the archive. A branch's full backup would have no fewer pages, so a branch has no such limit.
     pub(crate) fn scan_for_changed_pages(&mut self, store: &Store, catalog: &ArchiveCatalog) -> Result<bool> {
         let (from, changed) = (self.scanned_lsn, self.changed_pages.get_or_insert_default());
         let is_needed =
@@ -148,7 +158,7 @@ impl RunningBackup {
             }
             self.scanned_lsn = name.upto_lsn;
         }
-        Ok(self.scanned_lsn > from && changed.count() <= self.page_count / 3)
+        Ok(self.scanned_lsn > from && (self.origin_lsn.is_some() || changed.count() <= self.page_count / 3))
     }
 
     /// Adds the next image object to `unsent_parts`. Returns false if there is none.
@@ -167,7 +177,7 @@ impl RunningBackup {
             .filter(is_wanted)
             .map(PageId::new)
             .collect();
-        let (content, highest) = read_page_images(follower, &ids)?;
+        let (content, highest) = read_page_images(follower, &ids, self.origin_lsn)?;
         self.name.part = part + 1;
         self.highest_page_lsn = self.highest_page_lsn.max(highest);
         self.unsent_parts.push((self.name.image_object_name(part), content));
@@ -202,11 +212,17 @@ impl RunningBackup {
     }
 }
 
-/// Reads the current versions of these pages. Returns the content of an image object and the highest page LSN in it.
-pub(crate) fn read_page_images(follower: &LogFollower, ids: &[PageId]) -> Result<(Vec<u8>, Lsn)> {
+/// Reads the current versions of these pages, except those that have no record above `above`. Returns the content of an
+/// image object and the highest page LSN in it.
+pub(crate) fn read_page_images(
+    follower: &LogFollower,
+    ids: &[PageId],
+    above: Option<Lsn>,
+) -> Result<(Vec<u8>, Lsn)> {
+    let is_wanted = |page: &Page| page.is_initialised() && Some(page.lsn()) > above;
     let (mut content, mut highest) = (Vec::with_capacity(ids.len() * PAGE_BYTES), Lsn::ZERO);
     for ids in ids.chunks(PAGES_PER_READ) {
-        for mut page in follower.read_pages(ids)?.into_iter().filter(|page| page.is_initialised()) {
+        for mut page in follower.read_pages(ids)?.into_iter().filter(is_wanted) {
             highest = highest.max(page.lsn());
             page.set_checksum(page.page_id());
             content.extend_from_slice(page.bytes());

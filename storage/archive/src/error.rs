@@ -57,3 +57,8 @@ pub(crate) type Result<T> = std::result::Result<T, ArchiveError>;
 pub(crate) fn damaged_object_error(name: &ArchiveObjectName, reason: impl Display) -> ArchiveError {
     ArchiveError::Damaged { name: Box::new(*name), reason: reason.to_string() }
 }
+
+/// The error for reading a branch's archive as if it had all pages.
+pub(crate) fn missing_origin_error() -> ArchiveError {
+    ArchiveError::Unsatisfiable("the archive is a branch's, and serves only its queries of the past".into())
+}

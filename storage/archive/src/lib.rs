@@ -29,7 +29,7 @@ mod verify;
 mod write_back;
 
 pub use archiver::{
-    ArchiveRequest, Archiver, ArchiverHost, ArchiverProgress, ArchiverReadFloorPin, StopReason,
+    ArchiveRequest, Archiver, ArchiverHost, ArchiverProgress, ArchiverReadFloorPin, BranchOrigin, StopReason,
 };
 pub use base_backup::Manifest;
 pub use catalog::{ArchiveCatalog, RestoreWindow};

@@ -11,7 +11,7 @@ mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use redoubt_client::{BaseImageReader, VolumeError};
@@ -19,7 +19,7 @@ use redoubt_page::{Lsn, Page, PageId, apply, records};
 use serde::{Deserialize, Serialize};
 
 use crate::base_backup::{BaseBackupContents, Manifest, PAGES_PER_BACKUP_PART, parse_page_images};
-use crate::error::{ArchiveError, Result, damaged_object_error};
+use crate::error::{ArchiveError, Result, damaged_object_error, missing_origin_error};
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::pages::ScratchPages;
 use crate::parallel::parallel_map;
@@ -47,6 +47,8 @@ pub struct BaseImage {
     pub(crate) store: Store,
     /// The archive from which this point-in-time image reads the objects that are not in `store`.
     source: Option<BaseImageSource>,
+    /// For an image of a branch, the branch's origin. It has the pages that this image lacks.
+    inherited: Option<Box<BaseImage>>,
     state: Mutex<BaseImageState>,
 }
 
@@ -73,6 +75,9 @@ struct BaseImageIndex {
     /// need them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     published: Option<PublishedBaseImage>,
+    /// The directory of [`BaseImage::inherited`]. The one in a head's checkpoint is not used, since a branch may move.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    inherited_from: Option<PathBuf>,
 }
 
 impl BaseImageIndex {
@@ -93,6 +98,7 @@ impl BaseImageIndex {
                 parts,
                 held: None,
                 published: None,
+                inherited_from: None,
             },
             base.after_lsn,
         ))
@@ -204,7 +210,7 @@ impl BaseImage {
             Some(Ok(start)) => start,
             _ => take(BaseImageIndex::from_base_backup(&archive.store, base)?)?,
         };
-        let base_image = Self::from_index(store, None, start, directory)?;
+        let base_image = Self::from_archived_index(archive, store, None, start, directory)?;
         base_image.advance_to_target(archive, plan, commit_time, Self::save, progress)?;
         base_image.save_at_target(plan).map(|()| base_image)
     }
@@ -231,7 +237,7 @@ impl BaseImage {
         if plan.is_on_demand {
             source.check_images(&start.0, &plan.best_base_backup())?;
         }
-        let base_image = Self::from_index(store, Some(source), start, directory)?;
+        let base_image = Self::from_archived_index(archive, store, Some(source), start, directory)?;
         base_image.advance_to_target(archive, plan, commit_time, Self::save, progress).map(|()| base_image)
     }
 
@@ -331,8 +337,26 @@ impl BaseImage {
         self.state.lock().unsaved_records.values().map(Vec::len).sum::<usize>() >= MAX_UNSAVED_BYTES
     }
 
+    /// Whether a read may have to fetch objects from an archive.
+    fn reads_on_demand(&self) -> bool {
+        self.source.is_some() || self.inherited.as_ref().is_some_and(|inherited| inherited.reads_on_demand())
+    }
+
     fn log_failure(&self, error: &ArchiveError) {
         tracing::error!(origin = %self.store.location, %error, "an inherited page cannot be read");
+    }
+
+    /// Starts an image from one of an archive's base backups or checkpoints.
+    fn from_archived_index(
+        archive: &Archive,
+        store: Store,
+        source: Option<BaseImageSource>,
+        (mut index, lsn): (BaseImageIndex, Lsn),
+        scratch: &Path,
+    ) -> Result<Self> {
+        index.inherited_from =
+            archive.origin_directory.clone().filter(|_| index.manifest.omits_inherited_pages);
+        Self::from_index(store, source, (index, lsn), scratch)
     }
 
     fn from_index(
@@ -343,9 +367,11 @@ impl BaseImage {
     ) -> Result<Self> {
         let (unsaved_records, unpacked_parts, pages) =
             (BTreeMap::new(), BTreeSet::new(), ScratchPages::new(scratch)?);
+        let open_inherited = || Self::open(index.inherited_from.as_ref().ok_or_else(missing_origin_error)?);
         Ok(Self {
             store,
             source,
+            inherited: index.manifest.omits_inherited_pages.then(open_inherited).transpose()?.map(Box::new),
             state: Mutex::new(BaseImageState {
                 index,
                 lsn,
@@ -430,6 +456,12 @@ impl BaseImage {
         unsaved: &[u8],
     ) -> Result<Vec<Page>> {
         let mut pages = BTreeMap::new();
+        if let Some(inherited) = &self.inherited {
+            // The lock is not held during the read, so that several parts can load at once.
+            let objects = inherited.state.lock().index.parts.get(&part).cloned().unwrap_or_default();
+            let images = inherited.build_pages_of_part(part, &objects, &[])?;
+            pages.extend(images.into_iter().map(|page| (page.page_id(), page)));
+        }
         let change =
             |pages: &mut BTreeMap<PageId, Page>, name: &ArchiveObjectName, content: &[u8]| -> Result<()> {
                 for record in records(content) {

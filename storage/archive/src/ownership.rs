@@ -4,7 +4,7 @@ pub(crate) mod listing;
 mod uploads;
 
 use redoubt_client::{LogFollower, MetadataError, MetadataStore, VolumeError};
-use redoubt_page::{RecordRef, VolumeEpoch, records};
+use redoubt_page::{Lsn, RecordRef, VolumeEpoch, records};
 use redoubt_protocol::{
     ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderOwnershipCore, FolderSwitchReason,
     LogPrefixMatch, OwnerRecord, OwnershipStep,
@@ -212,6 +212,12 @@ pub fn last_archiving_cluster(metadata: &dyn MetadataStore) -> Option<ClusterLoc
 /// The epoch of the last writer that has archived the volume's log, or tried to.
 pub fn last_archiving_epoch(metadata: &dyn MetadataStore) -> Option<VolumeEpoch> {
     Some(decode(&metadata.read(CLAIM_METADATA_KEY).ok()??.value).ok()?.epoch)
+}
+
+/// Returns the end of the archived log as of the last heartbeat. This lists and writes nothing.
+pub(crate) fn last_heartbeat_lsn(location: &Location, metadata: &dyn MetadataStore) -> Option<Lsn> {
+    let claim = decode(&metadata.read(CLAIM_METADATA_KEY).ok()??.value).ok()?;
+    Some(Lsn::new(read_owner_object(location.join(&folder_name(claim.folder_id))).ok()?.heartbeat.lsn))
 }
 
 /// Whether an object exists in a volume's archive folder, as seen from this machine.

@@ -6,7 +6,7 @@ use std::path::Path;
 use redoubt_page::{Lsn, Page, PageId, RecordRef, apply, records};
 
 use crate::base_backup::{BaseBackupContents, Manifest, parse_page_images};
-use crate::error::{Result, damaged_object_error};
+use crate::error::{Result, damaged_object_error, missing_origin_error};
 use crate::name::ArchiveObjectName;
 use crate::pages::ScratchPages;
 use crate::parallel::{CONCURRENCY, consume_in_order};
@@ -44,6 +44,9 @@ impl<'a> RestoredVolume<'a> {
     ) -> Result<Self> {
         let (contents, pages) =
             (archive.store.get_json::<BaseBackupContents>(&base_backup)?, ScratchPages::new(scratch)?);
+        if contents.manifest.omits_inherited_pages {
+            return Err(missing_origin_error());
+        }
         Ok(Self {
             image_objects: contents.image_objects(&base_backup),
             manifest: contents.manifest,

@@ -1,11 +1,12 @@
 //! Plans and performs a point-in-time restore from an archive.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use redoubt_page::{Lsn, PageKind, RecordRef, VolumeEpoch};
 
 use crate::ArchivedConfigFiles;
+use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::Location;
@@ -103,6 +104,11 @@ impl RestorePlan {
     pub fn with_packed_changes(self) -> Self {
         Self { packs_changes: true, ..self }
     }
+
+    /// Returns the size of the volume at the plan's base backup.
+    pub fn volume_bytes(&self) -> u64 {
+        self.best_base_backup().part.saturating_mul(PAGES_PER_BACKUP_PART * redoubt_page::PAGE_BYTES as u64)
+    }
 }
 
 /// How the catalog (the list of archived objects) is built when an archive is opened for reading.
@@ -121,6 +127,8 @@ pub struct Archive {
     /// The archive's objects at the time it was opened.
     pub catalog: ArchiveCatalog,
     pub(crate) owner: OwnerObject,
+    /// The origin that has the pages which a branch's base backups omit.
+    pub(crate) origin_directory: Option<PathBuf>,
 }
 
 impl Archive {
@@ -155,7 +163,7 @@ impl Archive {
         owner.heartbeat = heartbeat;
         owner.remove_fenced_writer_objects(&mut catalog);
         catalog.remove_superseded_log_objects();
-        Ok(Self { store, catalog, owner })
+        Ok(Self { store, catalog, owner, origin_directory: None })
     }
 
     /// Returns the reason, if any, why the cluster may have commits that will never reach this archive.
@@ -177,6 +185,12 @@ impl Archive {
     /// again.
     pub fn set_download_cache(&mut self, directory: &Path) {
         self.store.download_cache_directory = Some(directory.into());
+    }
+
+    /// Names the volume's origin. It is read only if the archive is a branch's, and must then outlive every image that
+    /// is made from the archive.
+    pub fn set_origin_directory(&mut self, directory: PathBuf) {
+        self.origin_directory = Some(directory);
     }
 
     /// Returns the archive's location.

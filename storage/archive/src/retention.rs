@@ -103,8 +103,10 @@ impl ArchiveLimits {
             .base_backup_age(base, now, self.retention)
             .max(Time(now.time_us).duration_since(base.time))
             >= self.retention / 2;
-        log_bytes >= catalog.base_backup_bytes(&base.full_base_backup()).max(budget.planned_bytes / 6)
-            || (is_old && log_bytes > 0)
+        // A branch's incremental backups are larger than their parent, which has no pages.
+        let backup_bytes =
+            catalog.base_backup_bytes(&base.full_base_backup()).max(catalog.base_backup_bytes(base));
+        log_bytes >= backup_bytes.max(budget.planned_bytes / 6) || (is_old && log_bytes > 0)
     }
 
     /// Returns the full backup on which to base a new incremental backup, or `None` if the new backup should be full.
@@ -116,6 +118,10 @@ impl ArchiveLimits {
         now: Time,
     ) -> Option<FullBackupId> {
         let base = catalog.names_of_kind(ObjectKind::BaseBackup).next_back()?;
+        // This is a branch's origin, which stays in any case.
+        if base.full_base_backup().part == 0 {
+            return Some(base.full_backup_id());
+        }
         let changed_bytes = base.parent_backup.map_or(0, |_| catalog.base_backup_bytes(base))
             + log_bytes_since(catalog, base);
         let is_near = changed_bytes

@@ -28,8 +28,8 @@ fn a_masked_branch_keeps_no_copy_of_the_values() {
     parent.expect("postgres@b", common, "{masked}");
     parent.expect_error(
         "postgres@b",
-        "SELECT * FROM people FOR SYSTEM_TIME AS OF now() - interval '1 s'",
-        "0A000",
+        "SELECT * FROM people FOR SYSTEM_TIME AS OF now() - interval '1 hour'",
+        "22023",
     );
 
     parent.expect(

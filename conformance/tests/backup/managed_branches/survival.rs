@@ -23,6 +23,7 @@ fn a_branch_survives_a_kill_a_backtrack_and_an_upgrade_of_its_parent() {
     server.psql("SELECT pg_create_restore_point('before')");
     let role = server.psql("INSERT INTO t VALUES (2); CREATE ROLE r; SELECT 'r'::regrole::oid");
     branch(dir, &["create", "b"]);
+    let created = server.psql("SELECT clock_timestamp()");
     let mut session = open_session(&server, "b");
     assert_eq!(session.run("INSERT INTO t VALUES (10);"), "00000");
     query(&server, &server.psql("SELECT pg_switch_wal()"), ROWS);
@@ -35,11 +36,14 @@ fn a_branch_survives_a_kill_a_backtrack_and_an_upgrade_of_its_parent() {
     run_redoubt(&["backtrack", "--name", "before"], dir).expect("backtracked");
     wait_for_rows(&server, "1,2,10");
     assert_eq!(server.psql(&format!("CREATE ROLE s; SELECT 's'::regrole::oid > {role}; {ROWS}")), "t\n1");
+    assert_eq!(server.psql(&format!("{ROWS} FOR SYSTEM_TIME AS OF '{created}'")), "1,2");
+    assert_eq!(server.psql(&format!("{ROWS} FOR SYSTEM_TIME AS OF now()")), "1");
 
     run_redoubt(&["upgrade-postgres", "--to", "18"], dir).expect("upgraded");
     wait_for_rows(&server, "1,2,10");
     let major = || query(&server, "b", "SELECT current_setting('server_version_num')::int / 10000");
     assert_eq!(major(), "15");
+    assert_eq!(query(&server, "b", &format!("{ROWS} FOR SYSTEM_TIME AS OF '{created}'")), "1,2");
     branch(dir, &["reset", "b", "--to-start"]);
     assert_eq!((major(), query(&server, "b", ROWS)), ("15".into(), "1,2".into()));
     branch(dir, &["reset", "b"]);
@@ -138,12 +142,18 @@ fn a_branch_of_an_encrypted_cluster_is_encrypted_and_its_keys_are_listed() {
         ],
     );
     query(&server, "b", &format!("CREATE TABLE secrets AS SELECT '{SECRET}'::text"));
+    assert_eq!(query(&server, "b", "SELECT * FROM secrets FOR SYSTEM_TIME AS OF now()"), SECRET);
+    let moment =
+        server.psql(&format!("CREATE TABLE gone AS SELECT '{SECRET}' s; COMMIT; SELECT clock_timestamp()"));
+    let past = format!("DROP TABLE gone; SELECT s FROM gone FOR SYSTEM_TIME AS OF '{moment}'");
+    assert_eq!(server.psql(&past), SECRET);
     let found = Command::new("grep").args(["-rlaF", SECRET]).arg(dir).output().expect("grep runs").stdout;
     assert_eq!(String::from_utf8_lossy(&found), "");
 
     fs::write(&keys, [&*new, &old].concat()).expect("written");
     assert!(run(&["ctl", "key", "rotate"]).contains("its branch b also needs master key"));
     server.psql("SELECT pg_reload_conf()");
+    assert_eq!(query(&server, "b", "SELECT * FROM secrets FOR SYSTEM_TIME AS OF now()"), SECRET);
     run_redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
     branch(dir, &["reset", "b"]);
     assert!(!run(&["ctl", "key", "status"]).contains("its branch"));

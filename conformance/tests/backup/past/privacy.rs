@@ -62,7 +62,7 @@ fn the_past_needs_its_role_and_todays_privileges() {
     check_audit(&mut db);
     db.run("SELECT redoubt_create_branch('copy')");
     db.client = RawClient::open_session_in_database(server.port, "postgres@copy");
-    db.expect_error("SELECT FROM open THEN_", "0A000 FOR SYSTEM_TIME AS OF on a branch");
+    db.expect_error("SELECT FROM open THEN_", "A branch has no past from before it was created");
 }
 
 fn check_other_roles(db: &mut Session) {

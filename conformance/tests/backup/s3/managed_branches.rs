@@ -27,6 +27,7 @@ fn a_branch_fetches_only_what_it_reads_and_holds_the_rest() {
     back_up();
     back_up();
     let moment = server.psql("UPDATE t SET noise = 'later' WHERE n = 7; COMMIT; SELECT pg_switch_wal()");
+    let time = server.psql("SELECT clock_timestamp()");
     let (digest, backups) = (server.psql(DIGEST_QUERY), list_backups(dir)["base_backups"].clone());
     let backup_bytes = backups.as_array().and_then(|all| all.last()?["bytes"].as_u64()).expect("a size");
 
@@ -35,8 +36,11 @@ fn a_branch_fetches_only_what_it_reads_and_holds_the_rest() {
     for name in ["b", &moment] {
         assert_eq!(query(&server, name, "SELECT noise = 'later' FROM t WHERE n = 7"), "t");
     }
+    server.psql("DELETE FROM t WHERE n = 7");
+    let past = format!("SELECT noise = 'later' FROM t FOR SYSTEM_TIME AS OF '{time}' WHERE n = 7");
+    assert_eq!(server.psql(&past), "t");
     set_and_reload(&server, "redoubt.branch_idle_timeout", "1s");
-    wait_until("the moment releases its hold", || count_backup_entries(dir, "holds") == 1);
+    wait_until("the moments release their holds", || count_backup_entries(dir, "holds") == 1);
     let ProxyMode::CountTraffic(traffic) = *link.lock().expect("no panic") else { unreachable!() };
     assert!(traffic.bytes < backup_bytes / 2, "{traffic:?} of {backup_bytes}");
 
@@ -45,7 +49,13 @@ fn a_branch_fetches_only_what_it_reads_and_holds_the_rest() {
     set_and_reload(&server, "redoubt.archive_retention", "1s");
     wait_until("the older backups expire", || count_backup_entries(dir, "base_backups") == 1);
     branch(dir, &["reset", "b", "--to-start"]);
-    assert_eq!((query(&server, "b", DIGEST_QUERY), count_backup_entries(dir, "holds")), (digest, 1));
+    assert_eq!((&query(&server, "b", DIGEST_QUERY), count_backup_entries(dir, "holds")), (&digest, 1));
+    let before_delete = query(&server, "b", "SELECT clock_timestamp()");
+    query(&server, "b", "DELETE FROM t WHERE n < 100");
+    assert_eq!(
+        query(&server, "b", &format!("{DIGEST_QUERY} FOR SYSTEM_TIME AS OF '{before_delete}'")),
+        digest
+    );
     branch(dir, &["drop", "b"]);
     assert_eq!(count_backup_entries(dir, "holds"), 0);
 }

@@ -7,6 +7,7 @@
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use redoubt_client::{LogFollower, Volume};
@@ -23,35 +24,51 @@ const FIRST_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Holds back the read floor at the end of the archived log, until the last clone of this handle is dropped.
 #[derive(Clone)]
-pub struct ArchiverReadFloorPin(Arc<AtomicU64>);
+pub struct ArchiverReadFloorPin {
+    archived_lsn: Arc<AtomicU64>,
+    thread: Thread,
+}
 
 impl ArchiverReadFloorPin {
     /// Starts holding the read floor at the end of the archived log. Must be called right after the volume is opened,
-    /// because the read floor never moves back.
+    /// because the read floor never moves back. A branch's archive begins with the volume's first record, even if no
+    /// archiver has run yet.
     ///
     /// # Errors
     /// When the thread cannot be spawned.
-    pub fn start(volume: &Volume) -> io::Result<Self> {
+    pub fn start(volume: &Volume, is_branch: bool) -> io::Result<Self> {
         let (volume, follower) = (volume.clone(), volume.follow_log(0, || ()));
-        let after = if matches!(follower.metadata().read(ownership::CLAIM_METADATA_KEY), Ok(None)) {
-            Lsn::MAX
-        } else {
-            Lsn::ZERO
-        };
+        let after =
+            if !is_branch && matches!(follower.metadata().read(ownership::CLAIM_METADATA_KEY), Ok(None)) {
+                Lsn::MAX
+            } else {
+                Lsn::ZERO
+            };
         follower.pin_read_floor(after);
         let pin = Arc::new(AtomicU64::new(after.get()));
         let archived = Arc::downgrade(&pin);
         let thread = std::thread::Builder::new().name("redoubt-pin".into());
-        thread.spawn(move || run_log_retention_loop(&volume, &follower, &archived))?;
-        Ok(Self(pin))
+        let running =
+            thread.spawn(move || run_log_retention_loop(&volume, &follower, &archived, is_branch))?;
+        Ok(Self { archived_lsn: pin, thread: running.thread().clone() })
     }
 
     pub(super) fn on_archived(&self, upto: Lsn) {
-        self.0.store(upto.get(), Ordering::Relaxed);
+        self.archived_lsn.store(upto.get(), Ordering::Relaxed);
+    }
+
+    /// Moves the pin now, and not at its next poll.
+    pub(super) fn wake(&self) {
+        self.thread.unpark();
     }
 }
 
-fn run_log_retention_loop(volume: &Volume, follower: &LogFollower, archived: &Weak<AtomicU64>) {
+fn run_log_retention_loop(
+    volume: &Volume,
+    follower: &LogFollower,
+    archived: &Weak<AtomicU64>,
+    is_branch: bool,
+) {
     let mut stall = StallDetector::new(volume.vdl(), Instant::now());
     while let Some(after) = archived.upgrade().map(|after| Lsn::new(after.load(Ordering::Relaxed)))
         && volume.terminal_error().is_none()
@@ -60,11 +77,11 @@ fn run_log_retention_loop(volume: &Volume, follower: &LogFollower, archived: &We
             let is_waiting = !volume.is_recovering() && volume.status().unacked_bytes > 0;
             stall.is_stalled(volume.vdl(), is_waiting, Instant::now())
         };
-        // A clone can detach from its origin only after the read floor has passed all its pages.
+        // A clone can detach from its origin only after the read floor has passed all its pages. A branch never does.
         let must_yield = follower.held_log().must_release(after)
             || is_stalled_unreported
             || follower.is_disk_low()
-            || volume.base_image_lsn().is_some();
+            || !is_branch && volume.base_image_lsn().is_some();
         follower.pin_read_floor(if must_yield { Lsn::MAX } else { after });
         std::thread::park_timeout(POLL_INTERVAL);
     }

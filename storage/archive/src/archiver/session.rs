@@ -1,6 +1,7 @@
 //! An archive session: the archiver's work from the time that it lists the object store's contents until the next
 //! failure.
 
+mod branch;
 mod expiry;
 mod scrub;
 
@@ -14,7 +15,7 @@ use redoubt_protocol::ClockStamp;
 
 use super::{ArchiveRequest, HEARTBEAT_INTERVAL, POLL_INTERVAL, PendingRequest, StopReason, Worker};
 use crate::ArchivedConfigFiles;
-use crate::base_backup::{Manifest, PAGES_PER_BACKUP_PART, RunningBackup};
+use crate::base_backup::{PAGES_PER_BACKUP_PART, RunningBackup};
 use crate::error::{ArchiveError, Result};
 use crate::merge;
 use crate::name::{ArchiveObjectName, ObjectKind};
@@ -82,6 +83,8 @@ impl<'a> ArchiveSession<'a> {
         store.clear_staging_folder()?;
         let (window, unfinished) = (catalog.restore_windows().pop(), catalog.unfinished_base_backup());
         let end = unfinished.map(|(_, end)| end).or(window.map(|window| window.latest));
+        let origin = worker.host.branch_origin();
+        let end = end.or_else(|| origin.map(|origin| branch::end_of_first_log(origin, catalog)));
         let archived_end = end.unwrap_or(PointInTime { lsn: worker.volume.vdl(), time: Time(0) });
         let archived_config_files = catalog
             .names_of_kind(ObjectKind::ConfigFiles)
@@ -101,7 +104,11 @@ impl<'a> ArchiveSession<'a> {
         );
         let mut shift = Self {
             worker,
-            page_sorted_log_updater: PageSortedLogUpdater::new(store.location.clone(), commit_time),
+            page_sorted_log_updater: PageSortedLogUpdater::new(
+                store.location.clone(),
+                origin.map(|origin| origin.directory.clone()),
+                commit_time,
+            ),
             folder,
             archived_end,
             restore_window_start: window_start,
@@ -120,12 +127,16 @@ impl<'a> ArchiveSession<'a> {
             tracing::info!(parts_done = name.part, "resuming a base backup");
             shift.resume_backup(name)?;
         }
-        let flushed = shift.flush();
+        let flushed = shift.flush().and_then(|()| shift.adopt_origin());
         // The store may be full, so free space even if the flush failed.
         if matches!(flushed, Err(ArchiveError::Store { .. })) && worker.location.directory().is_some() {
             let _in_vain = head::remove_sorted_logs_except(&shift.folder.store, &[]);
         }
         flushed.and(shift.run_maintenance(&worker.host.limits()))?;
+        if origin.is_some() {
+            // A branch may not run until the first regular heartbeat, and its next process needs one.
+            shift.send_heartbeat(false)?;
+        }
         worker.host.on_caught_up();
         tracing::info!(archive = %shift.folder.store.location, up_to = %PgLsn(shift.archived_end.lsn), "archiving");
         Ok(shift)
@@ -181,7 +192,7 @@ impl<'a> ArchiveSession<'a> {
             self.scrub(&limits)?.min(POLL_INTERVAL)
         };
         Ok(match (&self.backup, self.restore_window_start) {
-            (_, None) => Duration::ZERO,
+            (_, None) if !self.stores_only_log() => Duration::ZERO,
             // While an older base backup is usable, leave the storage nodes half of their time for other work.
             (Some(_), _) => begun.elapsed().min(look),
             (None, _) => limits.flush_interval.saturating_sub(self.last_flush.elapsed()).min(look),
@@ -388,7 +399,11 @@ impl<'a> ArchiveSession<'a> {
     fn rearchive_files_and_pages(&mut self) -> Result<()> {
         self.archived_config_files = None;
         self.flush()?;
-        self.begin_full_backup()
+        match self.worker.host.branch_origin() {
+            // A backup that builds on the origin has all of a branch's own pages.
+            Some(_) => self.begin_base_backup(&self.worker.host.limits()),
+            None => self.begin_full_backup(),
+        }
     }
 
     fn begin_base_backup(&mut self, limits: &ArchiveLimits) -> Result<()> {
@@ -403,9 +418,9 @@ impl<'a> ArchiveSession<'a> {
             ..self.new_object_name(ObjectKind::BaseBackup)
         };
         // After a key rotation, the old key must not be needed for longer than the retention time.
-        let is_usable = name
-            .parent_image_object_name(0)
-            .is_some_and(|images| self.folder.store.uses_current_key(&images).unwrap_or(false));
+        let uses_current_key = |images| self.folder.store.uses_current_key(&images).unwrap_or(false);
+        let is_usable =
+            name.parent_backup.is_some() && name.parent_image_object_name(0).is_none_or(uses_current_key);
         if is_usable && self.default_if_unreadable(self.is_parent_backup_intact(&name))? {
             self.resume_backup(name)
         } else {
@@ -453,11 +468,16 @@ impl<'a> ArchiveSession<'a> {
 
     /// Starts or resumes a base backup at the part (page range) `name.part`.
     fn resume_backup(&mut self, name: ArchiveObjectName) -> Result<()> {
+        if self.stores_only_log() {
+            return Ok(());
+        }
         let (pages, OwnedFolder { store, catalog, .. }) = (self.pages_in_use()?, &self.folder);
-        self.backup = match name.parent_backup {
+        let backup = match name.parent_backup {
             None => Some(RunningBackup::full(name, pages)),
             Some(_) => self.default_if_unreadable(RunningBackup::incremental(name, pages, store, catalog))?,
         };
+        let origin_lsn = self.worker.host.branch_origin().map(|origin| origin.lsn);
+        self.backup = backup.map(|backup| backup.with_origin_lsn(origin_lsn));
         if self.backup.is_none() { self.begin_full_backup() } else { Ok(()) }
     }
 
@@ -498,10 +518,7 @@ impl<'a> ArchiveSession<'a> {
         let (upto, time) = (self.worker.volume.vdl(), Time::now());
         self.flush()?;
         let Some(copying) = self.backup.take() else { return Ok(()) };
-        let (format_version, segment_pages) =
-            (self.worker.host.format_version(), self.worker.follower.segment_pages());
-        let (name, contents) =
-            copying.finish(Manifest { format_version, segment_pages }, &self.folder.catalog);
+        let (name, contents) = copying.finish(self.manifest(), &self.folder.catalog);
         let name = ArchiveObjectName { upto_lsn: upto, time, ..name };
         self.folder.put_json(name, &contents)?;
         self.restore_window_start.get_or_insert(name.end_point());

@@ -74,7 +74,10 @@ impl CachedBaseImage {
     /// As [`BaseImage::open`].
     pub fn open(directory: &Path) -> Result<Self> {
         let base_image = BaseImage::open(directory)?;
-        let objects_by_part = std::mem::take(&mut base_image.state.lock().index.parts);
+        let mut objects_by_part = std::mem::take(&mut base_image.state.lock().index.parts);
+        for part in 0..base_image.inherited.as_ref().map_or(0, |inherited| inherited.part_count()) {
+            objects_by_part.entry(part).or_default();
+        }
         let file = ScratchFile::new(tempfile::tempfile_in(directory).map_err(scratch_error)?, PAGE_BYTES);
         Ok(Self(Arc::new(BaseImageCache {
             base_image,
@@ -117,7 +120,7 @@ impl CachedBaseImage {
 
     fn read_ahead(&self, number: u64) {
         for (&next, _) in self.0.objects_by_part.range(number + 1..=number + READ_AHEAD_PAGE_RANGES) {
-            if self.0.base_image.source.is_some() && !self.0.table.lock().parts.contains_key(&next) {
+            if self.0.base_image.reads_on_demand() && !self.0.table.lock().parts.contains_key(&next) {
                 let (cache, part) = (self.0.clone(), self.0.pin_part(next));
                 let load = move || drop(cache.load_page_range(&part, next));
                 let _left_to_its_first_reader =
@@ -143,9 +146,9 @@ impl BaseImageReader for CachedBaseImage {
 
 impl BaseImageCache {
     fn pin_part(&self, number: u64) -> Arc<CachedPart> {
-        let (limit_bytes, failure_lasts) = match self.base_image.source {
-            Some(_) => (CACHE_LIMIT_BYTES.load(Relaxed), FAILURE_CACHE_TIME),
-            None => (u64::MAX, Duration::ZERO),
+        let (limit_bytes, failure_lasts) = match self.base_image.reads_on_demand() {
+            true => (CACHE_LIMIT_BYTES.load(Relaxed), FAILURE_CACHE_TIME),
+            false => (u64::MAX, Duration::ZERO),
         };
         let slots = MIN_SLOTS.max(STRICT_CACHE_LIMIT_BYTES.get().unwrap_or(&limit_bytes) / PART_BYTES);
         self.table.lock().pin(number, slots, failure_lasts)

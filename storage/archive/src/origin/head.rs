@@ -5,6 +5,7 @@
 //! a hold is removed at any sign of damage.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
@@ -94,6 +95,8 @@ pub(crate) fn remove_sorted_logs_except(archive: &Store, bases: &[ArchiveObjectN
 /// never delay archiving.
 pub(crate) struct PageSortedLogUpdater {
     archive: Location,
+    /// The volume's origin, if it is a branch's.
+    origin_directory: Option<PathBuf>,
     commit_time: CommitTimeFn,
     /// The number of bytes of log archived since the last update of the archive's page-sorted log copies began.
     bytes_archived_since_update: u64,
@@ -109,9 +112,14 @@ pub(crate) struct PageSortedLogUpdater {
 }
 
 impl PageSortedLogUpdater {
-    pub(crate) fn new(archive: Location, commit_time: CommitTimeFn) -> Self {
+    pub(crate) fn new(
+        archive: Location,
+        origin_directory: Option<PathBuf>,
+        commit_time: CommitTimeFn,
+    ) -> Self {
         Self {
             archive,
+            origin_directory,
             commit_time,
             bytes_archived_since_update: 0,
             changed_page_ranges: BTreeSet::new(),
@@ -173,13 +181,13 @@ impl PageSortedLogUpdater {
             is_size_check_due: has_other_bases && self.base_backups.is_some(),
         };
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
+        let origin_directory = self.origin_directory.clone();
         let work = move || {
             lower_thread_priority();
             let _alone = UPDATE_LOCK.lock();
-            if let Err(error) = Store::open(archive)
-                .map(Store::without_page_cache)
-                .and_then(|store| next.run(&Archive { store, catalog, owner: OwnerObject::default() }))
-            {
+            if let Err(error) = Store::open(archive).map(Store::without_page_cache).and_then(|store| {
+                next.run(&Archive { store, catalog, owner: OwnerObject::default(), origin_directory })
+            }) {
                 tracing::warn!(%error, "the log could not be sorted for clones, which take longer until it is");
             }
         };
@@ -267,7 +275,7 @@ impl PageSortedLogUpdate {
         let store = Store::create(page_sorted_log_location(archive.location(), &base))?.without_page_cache();
         store.clear_staging_folder()?;
         let scratch = store.location.directory().map_or_else(std::env::temp_dir, Into::into);
-        let page_sorted_log = BaseImage::from_index(store, Some(source), start, &scratch)?;
+        let page_sorted_log = BaseImage::from_archived_index(archive, store, Some(source), start, &scratch)?;
         page_sorted_log.advance_to_target(
             archive,
             &plan,

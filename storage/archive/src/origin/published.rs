@@ -74,6 +74,19 @@ impl BaseImage {
         Ok(Some(held))
     }
 
+    /// Makes the published image in `directory` independent of the archive, by linking or copying the objects that it
+    /// reads from there. The image may be in use. Its retention hold stays, because other images may share it.
+    ///
+    /// # Errors
+    /// When a store fails, or an object is missing. The next call resumes from there.
+    pub fn fetch_published_objects(directory: &Path) -> Result<()> {
+        let store = Store::open(directory.to_owned().into())?;
+        let (mut index, _) = BaseImageIndex::read_newest(&store)?;
+        let Some(published) = index.published.take() else { return Ok(()) };
+        published.open_source()?.fetch_missing_objects(&index, &store)?;
+        index.write_as_newest(&store).map(drop)
+    }
+
     /// Checks that the archive still has everything that the clone's base image in `directory` needs: its objects, and
     /// the retention hold that keeps them. Does nothing unless machines share that image through the archive.
     ///

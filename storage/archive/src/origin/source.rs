@@ -9,6 +9,7 @@ use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 
 use super::{BaseImage, BaseImageIndex, head};
+use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::holds;
 use crate::location::Location;
@@ -54,8 +55,16 @@ impl RetentionHoldRef {
         holds::release(&self.open_store()?, &self.hold)
     }
 
+    /// Returns the location of the archive.
+    ///
+    /// # Errors
+    /// When the stored location is not valid.
+    pub fn location(&self) -> Result<Location> {
+        Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Unsatisfiable)
+    }
+
     pub(super) fn open_store(&self) -> Result<Store> {
-        Store::open(Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Unsatisfiable)?)
+        Store::open(self.location()?)
     }
 
     pub(super) fn open_source(&self) -> Result<BaseImageSource> {
@@ -105,20 +114,19 @@ impl BaseImageSource {
     /// Whether the head (the archive's copy of the log, sorted by page) still has all objects that the checkpoint
     /// `index` needs from it.
     pub(super) fn has_all_objects(&self, index: &BaseImageIndex) -> bool {
-        let listed = self
-            .page_sorted_log_or_archive_store()
-            .list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes]);
-        listed.is_ok_and(|listed| {
-            index.objects().all(|name| name.is_base_backup_images() || listed.contains(&name))
-        })
+        let needed = index.objects().filter(|name| !name.is_base_backup_images());
+        let missing = self.page_sorted_log_or_archive_store().find_missing(needed, list_pages_and_changes);
+        missing.is_ok_and(|missing| missing.is_empty())
     }
 
-    /// Checks that every base backup object named in `index` appears in a listing of the archive. Checking the backup's
-    /// manifest is not enough, because a manifest still names objects that have been lost.
+    /// Checks that the archive has every base backup object named in `index`. Checking the backup's manifest is not
+    /// enough, because a manifest still names objects that have been lost.
     pub(super) fn check_images(&self, index: &BaseImageIndex, base: &ArchiveObjectName) -> Result<()> {
-        let listed = self.archive.list_from_lsn(ObjectKind::PageImages, base.full_base_backup().after_lsn)?;
-        let missing = index.objects().find(|name| name.is_base_backup_images() && !listed.contains(name));
-        missing.map_or(Ok(()), |name| Err(damaged_object_error(&name, "it is missing")))
+        let needed = index.objects().filter(ArchiveObjectName::is_base_backup_images);
+        let missing = self.archive.find_missing(needed, |archive| {
+            archive.list_from_lsn(ObjectKind::PageImages, base.full_base_backup().after_lsn)
+        })?;
+        missing.first().map_or(Ok(()), |name| Err(damaged_object_error(name, "it is missing")))
     }
 
     pub(super) fn get(&self, name: &ArchiveObjectName) -> Result<Vec<u8>> {
@@ -129,18 +137,16 @@ impl BaseImageSource {
         }
     }
 
-    /// Returns those of `objects` that appear in no listing of the archive or of its folders for point-in-time images.
+    /// Returns those of `objects` that are neither in the archive nor in its folders for point-in-time images.
     pub(super) fn missing_objects(
         &self,
         objects: impl Iterator<Item = ArchiveObjectName>,
     ) -> Result<Vec<ArchiveObjectName>> {
-        let mut listed = self.archive.list_objects_of_kinds(&[ObjectKind::PageImages])?;
-        for store in
-            self.page_sorted_log_store.iter().chain(self.published_objects.iter().map(|(folder, _)| folder))
-        {
-            listed.merge_from(store.list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?);
-        }
-        Ok(objects.filter(|name| !listed.contains(name)).collect())
+        let folders = self.published_objects.iter().map(|(folder, _)| folder);
+        let mut stores = self.page_sorted_log_store.iter().chain([&self.archive]).chain(folders);
+        stores.try_fold(objects.collect(), |missing: Vec<_>, store| {
+            store.find_missing(missing, list_pages_and_changes)
+        })
     }
 
     pub(super) fn link_or_copy(&self, mut objects: Vec<ArchiveObjectName>, to: &Store) -> Result<()> {
@@ -151,11 +157,20 @@ impl BaseImageSource {
         self.archive.link_or_copy(&of_base, to)
     }
 
+    /// Links or copies the objects of `index` that `to` lacks.
+    pub(super) fn fetch_missing_objects(&self, index: &BaseImageIndex, to: &Store) -> Result<()> {
+        self.link_or_copy(to.find_missing(index.objects(), list_pages_and_changes)?, to)
+    }
+
     /// Returns the store of the head (the archive's copy of the log, sorted by page). If there is no head, returns the
     /// archive's store, so that reading the head's objects reports them as missing.
     fn page_sorted_log_or_archive_store(&self) -> &Store {
         self.page_sorted_log_store.as_ref().unwrap_or(&self.archive)
     }
+}
+
+fn list_pages_and_changes(store: &Store) -> Result<ArchiveCatalog> {
+    store.list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])
 }
 
 impl BaseImage {
@@ -168,11 +183,7 @@ impl BaseImage {
         let Some(store) = Store::open_if_exists(directory.to_owned().into())? else { return Ok(false) };
         let (mut index, _) = BaseImageIndex::read_newest(&store)?;
         let Some(held) = index.held.take() else { return Ok(false) };
-        let (source, here) = (
-            held.open_source()?,
-            store.list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?,
-        );
-        source.link_or_copy(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
+        held.open_source()?.fetch_missing_objects(&index, &store)?;
         held.release()?;
         index.write_as_newest(&store).map(|_| true)
     }
@@ -189,14 +200,16 @@ impl BaseImage {
     /// When a directory cannot be read or written.
     pub fn duplicate(from: &Path, to: &Path) -> Result<Self> {
         let store = Store::open(from.to_owned().into())?;
-        let objects = store.list_objects_of_kinds(&[
-            ObjectKind::BaseBackup,
-            ObjectKind::BaseImageIndex,
-            ObjectKind::PageImages,
-            ObjectKind::Changes,
-        ])?;
-        store
-            .link_or_copy(&Vec::from_iter(objects.names().copied()), &Store::create(to.to_owned().into())?)?;
+        // The indexes come first, because the image may be getting the objects that a newer one relies on.
+        let indexes = store.list_objects_of_kinds(&[ObjectKind::BaseBackup, ObjectKind::BaseImageIndex])?;
+        let (index, _) = BaseImageIndex::read_newest(&store)?;
+        let mut objects = BTreeSet::from_iter(index.objects().chain(indexes.names().copied()));
+        if index.held.is_some() || index.published.is_some() {
+            for name in store.find_missing(index.objects(), list_pages_and_changes)? {
+                objects.remove(&name);
+            }
+        }
+        store.link_or_copy(&Vec::from_iter(objects), &Store::create(to.to_owned().into())?)?;
         Self::open(to)
     }
 
@@ -217,7 +230,10 @@ impl BaseImage {
     pub fn release_hold_of_abandoned_image(directory: &Path) -> Result<()> {
         let noted =
             fs::read(directory.join(HOLD_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        noted.map_or(Ok(()), |held: RetentionHoldRef| held.release())
+        let Some(held): Option<RetentionHoldRef> = noted else { return Ok(()) };
+        // The archive may have moved with its data directory. An unconfirmed hold expires there.
+        Store::open_if_exists(held.location()?)?
+            .map_or(Ok(()), |archive| holds::release(&archive, &held.hold))
     }
 
     /// Creates a point-in-time image that reads from the archive on demand. It first writes a retention hold, so that

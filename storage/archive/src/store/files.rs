@@ -7,6 +7,9 @@ use std::path::Path;
 use rustix::fs::{Advice, fadvise};
 
 use super::Store;
+use crate::catalog::ArchiveCatalog;
+use crate::error::Result;
+use crate::name::ArchiveObjectName;
 
 impl Store {
     /// Makes the store drop its files from the kernel's page cache after use. Meant for the writer's background work,
@@ -14,6 +17,24 @@ impl Store {
     /// and standbys reread their objects, so they need the page cache.
     pub(crate) fn without_page_cache(self) -> Self {
         Self { evicts_from_page_cache: true, ..self }
+    }
+
+    /// Returns those of `names` that the store lacks. Only a bucket is asked for the `listing`, because listing a
+    /// directory examines each of its files, and most may be of no interest.
+    pub(crate) fn find_missing(
+        &self,
+        names: impl IntoIterator<Item = ArchiveObjectName>,
+        listing: impl FnOnce(&Self) -> Result<ArchiveCatalog>,
+    ) -> Result<Vec<ArchiveObjectName>> {
+        let Some(root) = self.location.directory() else {
+            let listed = listing(self)?;
+            return Ok(names.into_iter().filter(|name| !listed.contains(name)).collect());
+        };
+        let if_missing = |name: ArchiveObjectName| {
+            root.join(name.to_string()).try_exists().map(|exists| (!exists).then_some(name)).transpose()
+        };
+        let missing: io::Result<_> = names.into_iter().filter_map(if_missing).collect();
+        missing.map_err(|error| self.location.store_error(error))
     }
 
     pub(super) fn flush_file(&self, path: &Path) -> io::Result<()> {
@@ -40,7 +61,6 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::name::ArchiveObjectName;
 
     /// Returns the bytes that this thread reads from disk during `work`, as counted by the kernel.
     fn count_disk_read_bytes<T>(work: impl FnOnce() -> T) -> usize {

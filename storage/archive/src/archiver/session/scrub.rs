@@ -275,7 +275,7 @@ impl ArchiveSession<'_> {
                     .names_of_kind(ObjectKind::BaseBackup)
                     .find(|base| base.image_object_name(name.part) == *name);
                 let (content, highest) =
-                    read_page_images(follower, &page_ids_of_part(name.part, self.pages_in_use()?))?;
+                    read_page_images(follower, &page_ids_of_part(name.part, self.pages_in_use()?), None)?;
                 (highest <= base.unwrap_or(name).upto_lsn).then_some(content)
             }
             ObjectKind::ConfigFiles

@@ -1,0 +1,64 @@
+//! A branch's own past. Its process runs an archiver, and starts the moments that read that archive.
+
+use super::ConnectToSocketFn;
+use super::child::ChildProcess;
+use super::manager::Manager;
+use crate::backup::archiving::{self, ARCHIVER_SOCKET};
+use crate::datadir::requests::{self, RequestConnection};
+use crate::error::{Error, Result};
+use redoubt_archive::{ArchiveRequest, Archiver, BranchOrigin, PointInTime, StopReason, Time};
+use redoubt_client::Volume;
+use redoubt_page::Lsn;
+use redoubt_session::Instance;
+use std::sync::Arc;
+
+/// Keeps a branch's archiver running. Dropping it also ends the branch's moments.
+pub(crate) struct History {
+    process: Arc<ChildProcess>,
+    archiver: Archiver,
+    manager: Option<Arc<Manager>>,
+}
+
+impl History {
+    /// Starts to archive a branch's log, and unless it is being built, lets its sessions read the past. A moment has no
+    /// history. Nothing here waits for the disk.
+    pub(crate) fn start(
+        process: &Arc<ChildProcess>,
+        volume: &Volume,
+        instance: &Arc<Instance>,
+        connect: ConnectToSocketFn,
+    ) -> Result<Option<Self>> {
+        let (spec, data) = (&process.spec, process.spec.folder.data_dir());
+        if spec.name.is_none() || spec.opened.is_none() && spec.build.is_none() {
+            return Ok(None);
+        }
+        let origin = BranchOrigin {
+            directory: spec.folder.origin_dir(),
+            lsn: volume.base_image_lsn().ok_or("the branch has no origin")?,
+            opened: spec.opened.map(|at| PointInTime { lsn: Lsn::new(at.lsn), time: Time(at.unix_time_us) }),
+        };
+        let settings = instance.settings();
+        let archiver = archiving::spawn_archiver(volume, &data, Some(origin), move || settings.clone())?;
+        if spec.build.is_some() {
+            return Ok(Some(Self { process: process.clone(), archiver, manager: None }));
+        }
+        let asked = archiver.clone();
+        requests::serve(&data, ARCHIVER_SOCKET, move |request: ArchiveRequest, call: RequestConnection| {
+            call.respond(asked.submit_and_wait(request).map(Lsn::get).map_err(Error::from));
+        })?;
+        let manager = Arc::new(Manager::for_branch(&spec.folder, instance, connect)?);
+        instance.set_branch_manager(manager.clone());
+        Ok(Some(Self { process: process.clone(), archiver, manager: Some(manager) }))
+    }
+}
+
+impl Drop for History {
+    fn drop(&mut self) {
+        self.manager.iter().for_each(|manager| manager.children.end_all());
+        // Somebody may be waiting for this process, and the volume keeps the unarchived log for the next one. But that
+        // log would grow if all of a branch's processes were brief.
+        let is_kept = self.process.is_serving() && !self.process.is_discarded();
+        let must_archive = is_kept && self.archiver.progress().archived_up_to.lsn == Lsn::ZERO;
+        self.archiver.stop(if must_archive { StopReason::ShutdownRequested } else { StopReason::Handover });
+    }
+}
