@@ -1,7 +1,7 @@
 redoubt start -D data -c archive_mode=on
 sql 'CREATE DATABASE shop'
-sql 'CREATE ROLE app LOGIN SUPERUSER'
-sql "CREATE TABLE customers AS SELECT 1 id, 'ann@example.com' email" -d shop
+sql 'CREATE USER app'
+sql "CREATE TABLE customers AS SELECT 1 id, 'ann@example.com' email; GRANT SELECT ON customers TO app" -d shop
 example 'branch create pr-42' shop "shop -Atc 'TABLE customers'"
 printed 'ann@example.com'
 example 'branch list'

@@ -16,8 +16,9 @@ const LIST_SQL: &str = "
 
 /// An empty field of the form stands for the function's default.
 const CREATE_SQL: &str = "
-    SELECT redoubt_create_branch($1, as_of => nullif($2, '')::timestamptz, snapshot => nullif($3, ''),
-        restore_point => nullif($4, ''), expires => nullif($5, '')::interval, init => nullif($6, '')) AS lsn";
+    SELECT redoubt_create_branch($1, as_of => nullif($2, '')::timestamptz, lsn => nullif($3, '')::pg_lsn,
+        snapshot => nullif($4, ''), restore_point => nullif($5, ''), expires => nullif($6, '')::interval,
+        init => nullif($7, '')) AS lsn";
 
 #[derive(Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -27,6 +28,8 @@ pub(crate) enum BranchRequest {
         name: String,
         #[serde(default)]
         time: String,
+        #[serde(default)]
+        lsn: String,
         #[serde(default)]
         snapshot: String,
         #[serde(default)]
@@ -53,8 +56,8 @@ impl BranchRequest {
                 answer["branches"] = session.select_json(LIST_SQL, &[])?;
                 return Ok(answer);
             }
-            Self::CreateBranch { name, time, snapshot, restore_point, expires, init } => {
-                (CREATE_SQL, vec![name, time, snapshot, restore_point, expires, init])
+            Self::CreateBranch { name, time, lsn, snapshot, restore_point, expires, init } => {
+                (CREATE_SQL, vec![name, time, lsn, snapshot, restore_point, expires, init])
             }
             Self::ResetBranch { name, to_start } => {
                 ("SELECT redoubt_reset_branch($1, $2) AS lsn", vec![name, to_start.to_string()])

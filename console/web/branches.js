@@ -5,6 +5,7 @@ import { bytes, moment, zone } from './units.js';
 const STARTS = {
   Now: null,
   'A time': () => field(`Time (${zone(Date.now() / 1000)})`, 'time', { type: 'datetime-local', step: 1, required: true }),
+  'An LSN': () => field('LSN', 'lsn', { placeholder: '0/1A2B3C8', required: true }),
   'A snapshot': () => field('Snapshot', 'snapshot', { required: true }),
   'A restore point': () => field('Restore point', 'restore_point', { required: true }),
 };

@@ -64,6 +64,9 @@ pub(crate) struct CreateArguments {
     cluster: DirectoryArgument,
     #[command(flatten)]
     point: PointArguments,
+    /// Lets a role and its members connect, or everybody for "public". Can be repeated.
+    #[arg(long, value_name = "ROLE")]
+    allow: Vec<String>,
     /// Drops the branch after an interval, such as "3 days".
     #[arg(long, value_name = "INTERVAL", value_parser = parse_expiry)]
     expires: Option<i64>,
@@ -119,7 +122,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
 }
 
 fn create(
-    CreateArguments { branch, cluster, point, expires, init, dbname, json }: CreateArguments,
+    CreateArguments { branch, cluster, point, allow, expires, init, dbname, json }: CreateArguments,
 ) -> Result<()> {
     let point = point
         .time
@@ -127,17 +130,25 @@ fn create(
         .or(point.lsn.map(|lsn| BranchPoint::Lsn(lsn.0)))
         .or(point.restore_point.map(BranchPoint::RestorePoint))
         .or(point.snapshot.map(BranchPoint::Snapshot));
+    let access = if allow.is_empty() {
+        "only superusers and members of pg_manage_branches may connect; \
+         allow others with --allow or redoubt_grant_branch()"
+            .into()
+    } else {
+        format!("these may connect: {}, members of pg_manage_branches, and superusers", allow.join(", "))
+    };
     let new = NewBranch {
         name: branch,
         point: point.unwrap_or(BranchPoint::Present),
         expires_at_us: expires,
         init: init.map(|sql| InitScript { sql, database: dbname }),
         owner: BOOTSTRAP_SUPERUSER,
+        allowed_roles: allow,
     };
     let report = branches::create(&cluster.directory, new)?;
     let BranchReport { name, lsn, .. } = &report;
     let text = format!(
-        "created branch {name} at LSN {lsn}\nconnect at the cluster's address, with -U USER@{name}\n"
+        "created branch {name} at LSN {lsn}\nconnect at the cluster's address, with -U USER@{name}\n{access}\n"
     );
     output::print_json_or_text(json, &report, &text)
 }

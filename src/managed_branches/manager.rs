@@ -88,7 +88,11 @@ impl Manager {
         }
         let max_count = self.settings()?.int(Parameter::MaxBranches) as usize;
         self.store.read()?.check_may_add(&new.name, max_count)?;
-        let access = BranchAccess { owner: new.owner, allowed_roles: Vec::new(), has_outside_access: false };
+        let mut access =
+            BranchAccess { owner: new.owner, allowed_roles: Vec::new(), has_outside_access: false };
+        for role in &new.allowed_roles {
+            change_allowed_roles(&mut access, self.instance()?.find_branch_grantee(role)?, true)?;
+        }
         let build = self.build_spec(self.archive_source(&new.point)?, new.init.clone(), new.owner, false)?;
         self.build_branch(&new.name, false, build, check, |list, folder, origin| {
             list.check_may_add(&new.name, max_count)?;
@@ -403,6 +407,17 @@ impl Manager {
     }
 }
 
+/// Adds a role to those that may connect to a branch, or removes it.
+fn change_allowed_roles(access: &mut BranchAccess, role: Oid, is_allowed: bool) -> Result<()> {
+    access.allowed_roles.retain(|allowed| *allowed != role);
+    access.allowed_roles.extend(is_allowed.then_some(role));
+    if access.allowed_roles.len() > MAX_ALLOWED_ROLES {
+        let message = format!("at most {MAX_ALLOWED_ROLES} roles can be allowed on a branch");
+        return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message).hint("Allow a group.").into());
+    }
+    Ok(())
+}
+
 /// Returns the endpoint of the socket in a folder.
 pub(super) fn endpoint(folder: &Folder, lease: Lease, start_lsn: Lsn) -> Result<BranchEndpoint> {
     let handle = File::open(&folder.0)?;
@@ -436,18 +451,8 @@ impl BranchManager for Manager {
     }
 
     fn set_role_allowed(&self, name: &str, role: Oid, is_allowed: bool) -> PgResult<()> {
-        let change = |list: &mut BranchList| {
-            let roles = &mut list.get_mut(name)?.access.allowed_roles;
-            roles.retain(|allowed| *allowed != role);
-            roles.extend(is_allowed.then_some(role));
-            if roles.len() > MAX_ALLOWED_ROLES {
-                let message = format!("at most {MAX_ALLOWED_ROLES} roles can be allowed on a branch");
-                return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)
-                    .hint("Allow a group.")
-                    .into());
-            }
-            Ok(())
-        };
+        let change =
+            |list: &mut BranchList| change_allowed_roles(&mut list.get_mut(name)?.access, role, is_allowed);
         self.store.update(change).map(drop).map_err(to_sql_error)
     }
 

@@ -101,7 +101,9 @@ fn write_script(home: &DataDir, sql: &str) -> String {
 fn check_life_cycle(words: &[&str]) {
     let home = DataDir::new("branch");
     let (server, dir) = (start_parent(&home, &[words, &["work_mem=7MB"]].concat()), &home.0);
-    branch(dir, &["create", "pr-1", "--init", &write_script(&home, "UPDATE t SET n = -n")]);
+    server.psql("CREATE USER app; CREATE ROLE team; CREATE USER dev IN ROLE team; CREATE USER other");
+    let script = write_script(&home, "UPDATE t SET n = -n");
+    branch(dir, &["create", "pr-1", "--init", &script, "--allow", "app", "--allow", "team"]);
     assert_eq!((states(dir), process_ids(dir)), ("pr-1:idle".into(), vec![]));
     server.psql("INSERT INTO t VALUES (2)");
     assert_eq!(
@@ -117,6 +119,11 @@ fn check_life_cycle(words: &[&str]) {
     assert_eq!(query(&server, "pr-1", ROWS), "-1");
     branch(dir, &["reset", "pr-1"]);
     assert_eq!(query(&server, "pr-1", ROWS), "-2,-1");
+    let log_in = |user| server.psql_command().args(["-U", user, "-c", "SELECT"]).output().expect("psql runs");
+    let errors = ["app@pr-1", "dev@pr-1", "other@pr-1"].map(|user| String::from_utf8(log_in(user).stderr));
+    let [app, dev, other] = errors.map(|error| error.expect("text"));
+    assert_eq!([app, dev], ["", ""]);
+    assert!(other.contains("permission denied for branch"), "{other}");
 
     branch(dir, &["drop", "pr-1"]);
     assert_refused(try_query(&server, "pr-1", ROWS), "does not exist");
@@ -197,6 +204,12 @@ fn a_refused_command_says_why_and_changes_nothing() {
         (&["create", "c", "--restore-point", "p"], "is not in the archive"),
         (&["create", "c", "--expires", "1 day ago"], "has already passed"),
         (&["create", "c", "--init", &script], "division by zero\nline 2 of the init script"),
+        (&["create", "c", "--init", &script, "-d", "template1"], "init script in database \"template1\""),
+        // The script would fail too, so the roles are checked before it runs.
+        (
+            &["create", "c", "--init", &script, "--allow", "public", "--allow", "nobody"],
+            "role \"nobody\" does not exist",
+        ),
         (&["reset", "b"], "division by zero"),
         (&["reset", "c"], "branch \"c\" does not exist"),
         (&["drop", "c"], "branch \"c\" does not exist"),

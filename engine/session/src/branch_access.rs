@@ -21,7 +21,7 @@ mod roles;
 pub use destination::{Destination, parse_time, parse_time_from_now};
 pub(crate) use destination::{add_interval, is_destination_option};
 pub use forwarding::ForwardedSession;
-pub(crate) use forwarding::{branch_manager, may_connect};
+pub(crate) use forwarding::{PUBLIC, branch_manager, find_grantee, may_connect};
 pub use past_login::{PastLogin, update_past_privileges};
 pub use redoubt_statement::branch_mode::{BranchMode, INTERNAL_LOGIN_PARAMETER};
 pub(crate) use roles::RolesBeforeStatement;

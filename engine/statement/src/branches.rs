@@ -41,6 +41,8 @@ pub struct NewBranch {
     pub init: Option<InitScript>,
     /// The role that creates the branch.
     pub owner: Oid,
+    /// The names of the roles that may connect from the start. `public` stands for all roles.
+    pub allowed_roles: Vec<String>,
 }
 
 /// A script that prepares a branch, for example by masking data.
@@ -144,7 +146,8 @@ pub trait BranchManager: Send + Sync {
     /// Creates a branch, and returns once it accepts connections.
     ///
     /// # Errors
-    /// Fails if the name is invalid or in use, the point is not in the archive, or the init script fails.
+    /// Fails if the name is invalid or in use, a role is unknown, the point is not in the archive, or the init script
+    /// fails.
     fn create(&self, branch: &NewBranch, check: InterruptCheck<'_>) -> PgResult<BranchInfo>;
 
     /// Discards a branch's changes, ends its sessions, and runs its init script again.

@@ -24,6 +24,11 @@ fn a_manager_creates_resets_and_drops_a_branch() {
     assert_eq!(on_branch("TABLE t").trim(), "masked");
     console.request_as("ci", json!({ "ask": "drop_branch", "name": "b" }));
     assert_contains(&on_branch("TABLE t"), "branch \"b\" does not exist");
+
+    let lsn = console.server.psql("SELECT pg_current_wal_lsn()");
+    console.server.psql("UPDATE t SET v = 'later'");
+    console.request_as("postgres", json!({ "ask": "create_branch", "name": "b", "lsn": lsn }));
+    assert_eq!(on_branch("TABLE t").trim(), "secret");
 }
 
 #[test]

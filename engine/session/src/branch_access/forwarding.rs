@@ -19,6 +19,9 @@ use redoubt_txn::{Interrupt, Interrupts};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+/// The OID that stands for all roles among those that may connect.
+pub(crate) const PUBLIC: Oid = 0;
+
 /// The parent's record of a client whose session runs on a branch. It keeps the branch running, and receives the
 /// client's cancel requests, because the branch's session has the same process ID and secret.
 pub struct ForwardedSession {
@@ -155,10 +158,28 @@ pub(crate) fn branch_manager(instance: &Instance) -> PgResult<&Arc<dyn BranchMan
     })
 }
 
+impl Instance {
+    /// Returns the OID under which a role, or `public`, is allowed on a branch.
+    ///
+    /// # Errors
+    /// `42704` for an unknown role.
+    pub fn find_branch_grantee(&self, name: &str) -> PgResult<Oid> {
+        read_shared_catalogs(self, |catalog| find_grantee(catalog, name))
+    }
+}
+
+/// Does what [`Instance::find_branch_grantee`] does, with a statement's view of the catalogs.
+pub(crate) fn find_grantee(catalog: CatalogView<'_>, name: &str) -> PgResult<Oid> {
+    match catalog.role_by_name(name)? {
+        Some(row) => Ok(row.oid),
+        None if name == "public" => Ok(PUBLIC),
+        None => Err(PgError::new(code::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))),
+    }
+}
+
 /// Whether a role may connect to a branch. Having created the branch gives no such right, so that revoking
 /// `pg_manage_branches` is enough to shut a role out.
 pub(crate) fn may_connect(catalog: CatalogView<'_>, role: Oid, access: &BranchAccess) -> PgResult<bool> {
-    const PUBLIC: Oid = 0;
     for allowed in access.allowed_roles.iter().chain([&MANAGE_BRANCHES_ROLE]) {
         if *allowed == PUBLIC || catalog.has_privileges_of(role, *allowed)? {
             return Ok(true);

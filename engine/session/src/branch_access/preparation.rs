@@ -93,7 +93,9 @@ impl Instance {
             roles.apply(self, any_database)?;
         }
         if let Some((script, owner)) = init {
-            self.run_init_script(script, owner)?;
+            self.run_init_script(script, owner).map_err(|error| {
+                error.context(format!("while running the init script in database \"{}\"", script.database))
+            })?;
             self.rebuild_statistics(&script.database)?;
         }
         engine.pool().wait_durable(engine.txns().last_commit_lsn())

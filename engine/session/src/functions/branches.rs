@@ -5,7 +5,7 @@ use super::{
     FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
     text_or_null,
 };
-use crate::branch_access::{add_interval, branch_manager, may_connect};
+use crate::branch_access::{PUBLIC, add_interval, branch_manager, find_grantee, may_connect};
 use crate::instance::Instance;
 use redoubt_buffer::run_blocking;
 use redoubt_catalog::{MANAGE_BRANCHES_ROLE, READ_PAST_ROLE};
@@ -31,9 +31,6 @@ pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "redoubt_branches"(&Instance): list_branches;
 };
 
-/// The OID that stands for all roles among those that may connect.
-const PUBLIC: Oid = 0;
-
 type Env<'a> = StatementEnv<'a>;
 
 fn create_branch(instance: &Instance, env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -53,7 +50,8 @@ fn create_branch(instance: &Instance, env: &Env<'_>, _: &CallContext<'_>, args: 
     };
     let database = &env.session_info.database_name;
     let init = optional_text(init)?.map(|sql| InitScript { sql, database: database.to_string() });
-    let branch = NewBranch { name, point, expires_at_us, init, owner: env.session_info.user_oid() };
+    let owner = env.session_info.user_oid();
+    let branch = NewBranch { name, point, expires_at_us, init, owner, allowed_roles: Vec::new() };
     call_manager(instance, env, |manager, check| manager.create(&branch, check)).map(|info| start_lsn(&info))
 }
 
@@ -95,12 +93,8 @@ fn drop_branch(instance: &Instance, env: &Env<'_>, _: &CallContext<'_>, args: &[
 
 fn set_role_allowed(instance: &Instance, env: &Env<'_>, args: &[Datum], is_allowed: bool) -> PgResult<Datum> {
     check_may_manage(env)?;
-    let (name, role) = (args[0].as_str()?, args[1].as_str()?);
-    let role = match env.catalog.role_by_name(role)? {
-        Some(row) => row.oid,
-        None if role == "public" => PUBLIC,
-        None => return Err(PgError::new(code::UNDEFINED_OBJECT, format!("role \"{role}\" does not exist"))),
-    };
+    let name = args[0].as_str()?;
+    let role = find_grantee(env.catalog, args[1].as_str()?)?;
     call_manager(instance, env, |manager, _| manager.set_role_allowed(name, role, is_allowed))
         .map(|()| Datum::Void)
 }
