@@ -187,8 +187,9 @@ fn check_refusals(db: &mut Session) {
         ("max(now())", "42803"),
         ("generate_series(now(), now(), '1s')", "0A000"),
         ("other.time", "cannot refer to a column"),
-        ("'2001-01-01'", "22023"),
+        ("'2001-01-01'", "22023 2001-01-01 00:00:00.000000+00 cannot be restored; the archive covers 2"),
         ("now() + '1 day'", "22023"),
+        ("now() + '1 day'", "the archive covers 2"),
     ] {
         db.expect_error(
             &format!("SELECT FROM (SELECT now() AS time) other, t FOR SYSTEM_TIME AS OF {moment}"),
