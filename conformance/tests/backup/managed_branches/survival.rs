@@ -160,3 +160,44 @@ fn a_branch_of_an_encrypted_cluster_is_encrypted_and_its_keys_are_listed() {
     fs::write(&keys, &new).expect("written");
     assert_eq!(query(&server, "b", "SELECT s FROM salt WHERE to_regclass('secrets') IS NULL"), SECRET);
 }
+
+#[test]
+fn a_large_branch_starts_under_a_hold_and_gets_its_links_later() {
+    const COUNT: &str = "SELECT count(*) FROM large";
+    let home = DataDir::new("large");
+    let (dir, steps) = (&home.0, home.0.with_file_name("steps"));
+    fs::create_dir(&steps).expect("made");
+    fs::write(steps.join("branch-linked"), "").expect("written");
+    let server = start_with_env(dir, &["--copies=1"], |command| command.env("REDOUBT_TEST_STEPS", &steps));
+    // Each row takes a page.
+    server.psql(
+        "CREATE TABLE large WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 36000)",
+    );
+    for _ in 0..2 {
+        run_redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
+    }
+    let lsn = server.psql("CREATE TABLE t AS SELECT 1 n; COMMIT; SELECT pg_switch_wal()");
+    let hold_count = |dir| archive_objects(&archive_folder(dir), "holds").len();
+    branch(dir, &["create", "b"]);
+    assert_eq!(query(&server, "b", &format!("INSERT INTO t VALUES (10); {ROWS}")), "1,10");
+    assert_eq!(query(&server, "b", "SELECT sum(n) FROM t FOR SYSTEM_TIME AS OF now()"), "11");
+    wait_until("the links are made", || steps.join("waiting").exists());
+    assert_eq!(hold_count(dir), 1);
+    server.kill();
+
+    let server = start(dir, &[]);
+    branch(dir, &["reset", "b", "--to-start"]);
+    wait_until("the hold is released", || hold_count(dir) == 0);
+    assert!(list(dir)[0]["shared_bytes"].as_u64() > Some(0));
+    assert_eq!(query(&server, &lsn, ROWS), "1");
+    // The stop links what the maintenance has not.
+    branch(dir, &["create", "late"]);
+    assert_eq!(server.stop(), Some(0));
+    let moved = dir.with_file_name("moved");
+    fs::rename(dir, &moved).expect("renamed");
+    let server = start(&moved, &[]);
+    for name in ["b", "late"] {
+        assert_eq!(query(&server, name, &format!("{ROWS}; {COUNT}")), "1\n36000");
+    }
+    wait_until("the moment is deleted", || folder_count(&moved) == 2);
+}
