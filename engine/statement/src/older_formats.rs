@@ -1,6 +1,8 @@
 //! Describes how earlier releases stored data differently, and tracks which migrations a volume has completed. A
 //! standby reads its primary's volume unchanged, so statements must also be correct before a migration has run.
 
+mod substring_calls;
+
 use crate::privileges::called_functions;
 use crate::scope::StatementScope;
 use crate::stored_text::read_expression;
@@ -245,7 +247,7 @@ fn may_have_collated_substrings(scope: &StatementScope<'_>, index: &Index) -> Pg
     let is_indirect = |function: &PgProc| {
         !is_built_in(function.oid)
             && function.prolang != SQL_LANGUAGE
-            && function.prosrc.to_ascii_lowercase().contains("substring")
+            && substring_calls::may_call_similar_substring(&function.prosrc)
     };
     Ok(expressions.iter().any(is_direct) || may_call(scope, &expressions, &is_indirect)?)
 }
