@@ -51,6 +51,8 @@ const MAX_LOST_SEGMENT_REPLACEMENTS: usize = 256;
 /// A node that is refilling its own lost segment may be unreachable for this many timeouts, so that a restart does not cost
 /// the pages that it has. Its absence makes no quorum harder to reach, but holds up the group's other changes.
 const TIMEOUTS_FOR_REFILLING_NODE: u64 = 10;
+/// A move that has stopped commits for `timeout_ms` divided by this value is reverted. A mere reconnection takes less.
+const BLOCKING_MOVE_TIMEOUT_DIVISOR: u64 = 20;
 
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,6 +132,8 @@ struct MembershipChange {
     /// The segment that is being replaced because its node was unreachable. `None` if the membership change has any
     /// other reason.
     unreachable_member: Option<GroupMember>,
+    /// Since when the change has stopped commits that would continue without it.
+    blocking_since_ms: Option<u64>,
 }
 
 /// The state machine that replaces, repairs and rebalances segments. One instance serves one volume epoch: first its
@@ -383,7 +387,7 @@ impl MembershipCore {
         }
         let movable = newest.members().iter().filter_map(|member| {
             let reason = self.reason_to_replace_member(pg, member).filter(|reason| {
-                self.may_begin_change(*reason) && !self.must_postpone_move(writer, pg, newest, member)
+                self.may_begin_change(*reason) && !self.does_move_stop_commits(writer, pg, newest, member)
             })?;
             Some((reason, *member, self.choose_destination(pg, newest, member, &[], loads)?))
         });
@@ -435,7 +439,14 @@ impl MembershipCore {
     ) {
         self.changes.insert(
             pg,
-            MembershipChange { kind, replacements, step, started_ms: self.now_ms, unreachable_member: None },
+            MembershipChange {
+                kind,
+                replacements,
+                step,
+                started_ms: self.now_ms,
+                unreachable_member: None,
+                blocking_since_ms: None,
+            },
         );
     }
 
@@ -466,6 +477,14 @@ impl MembershipCore {
             self.reason_to_replace_member(pg, &old).is_none() && writer.has_caught_up_since_joining(pg, &old)
         };
         if change.unreachable_member.is_some_and(is_back) {
+            core.abandon();
+        }
+        let is_blocking = writer.newest_membership(pg).is_some_and(|group| {
+            group.member(leaving).is_some_and(|old| self.does_move_stop_commits(writer, pg, group, old))
+        });
+        change.blocking_since_ms = is_blocking.then(|| change.blocking_since_ms.unwrap_or(self.now_ms));
+        let grace_ms = self.timeout_ms / BLOCKING_MOVE_TIMEOUT_DIVISOR;
+        if change.blocking_since_ms.is_some_and(|since_ms| self.now_ms.saturating_sub(since_ms) >= grace_ms) {
             core.abandon();
         }
         change.step = match core.next_step(writer) {

@@ -89,6 +89,8 @@ pub enum Script {
     LogsCorrupt,
     /// A full segment answers its peers, but gets no records or pages until a tail has substituted for it.
     FullSegmentLags,
+    /// Two hosts go down just before or during the move of a running host's segments, whose copy cannot end.
+    OutageDuringMove,
 }
 
 impl Script {
@@ -122,6 +124,7 @@ impl Script {
         Script::SlotsLost,
         Script::LogsCorrupt,
         Script::FullSegmentLags,
+        Script::OutageDuringMove,
     ];
 
     /// The scripts that damage page stores.
@@ -134,7 +137,8 @@ impl Script {
 
     /// The scripted scenarios that use twelve hosts, six of which are spares. For two thirds of the random seeds, their
     /// volume has tail (log-only) segments.
-    pub const SCRIPTS_WITH_SPARES: [Script; 6] = [
+    pub const SCRIPTS_WITH_SPARES: [Script; 7] = [
+        Script::OutageDuringMove,
         Script::LastCopyLeaves,
         Script::LastCopyIsDisplaced,
         Script::ZonePlusOneLost,
@@ -174,6 +178,7 @@ impl Script {
             Script::SlotsLost => "slots-lost",
             Script::LogsCorrupt => "logs-corrupt",
             Script::FullSegmentLags => "full-segment-lags",
+            Script::OutageDuringMove => "outage-during-move",
         }
     }
 }
@@ -227,6 +232,7 @@ impl World {
             Script::SlotsLost => self.lose_slots(),
             Script::LogsCorrupt => self.corrupt_logs(),
             Script::FullSegmentLags => self.run_lagging_full_segment_script(),
+            Script::OutageDuringMove => self.kill_two_hosts_during_move(),
             Script::HostLostForGood => self.lose_host_for_good(),
         }
     }

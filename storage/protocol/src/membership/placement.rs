@@ -1,6 +1,7 @@
 //! Decides which segments leave their nodes, and where they go. A segment never changes its zone.
 
 use super::*;
+use crate::geometry::ReadWriteQuorums;
 use crate::ids::Zone;
 
 /// The nodes that may store segments. Any other node that has segments is being drained.
@@ -79,23 +80,27 @@ impl MembershipCore {
             .or(self.is_node_inactive(member.node).then_some(ChangeReason::Drained))
     }
 
-    /// Whether moving an available segment has to wait for others to catch up. During the move, commits need a write
-    /// quorum without it, and would stop for as long as a copy takes.
-    pub(super) fn must_postpone_move(
+    /// Whether moving an available segment would stop commits for as long as the copy takes, because others are down or
+    /// lag. During a move, commits need a write quorum without it. A single copy never has one, and moves regardless.
+    pub(super) fn does_move_stop_commits(
         &self,
         writer: &WriterCore,
         pg: PgId,
         group: &Membership,
         leaving: &GroupMember,
     ) -> bool {
-        let stays = |segment| {
-            segment != leaving.segment && group.member(segment).is_some_and(|m| self.is_available(pg, m))
-        };
+        let stays = |segment| segment != leaving.segment;
+        let is_available = |segment| group.member(segment).is_some_and(|m| self.is_available(pg, m));
         let has_caught_up =
             |segment| writer.segments(pg).any(|view| view.segment == segment && view.has_caught_up);
         self.is_available(pg, leaving)
-            && group.write_quorum().is_satisfied(stays)
-            && !group.write_quorum().is_satisfied(|segment| stays(segment) && has_caught_up(segment))
+            && group.quorum_alternatives().iter().any(|ReadWriteQuorums { write, .. }| {
+                write.contains(leaving.segment)
+                    && write.is_satisfied(stays)
+                    && !write.is_satisfied(|segment| {
+                        stays(segment) && is_available(segment) && has_caught_up(segment)
+                    })
+            })
     }
 
     /// Chooses the node for a member's replacement: the same node if it has lost the segment, or else the least loaded
@@ -156,7 +161,7 @@ impl MembershipCore {
                     continue;
                 }
                 let may_move =
-                    |m: &&GroupMember| m.zone == *zone && !self.must_postpone_move(writer, pg, group, m);
+                    |m: &&GroupMember| m.zone == *zone && !self.does_move_stop_commits(writer, pg, group, m);
                 for from in group.members().iter().filter(may_move) {
                     let is_full = group.is_full_segment(from.segment);
                     let excess = loads.segment_count(from.node) - loads.segment_count(to);

@@ -169,6 +169,25 @@ fn draining_the_destination_node_reverts_a_segment_move() {
 }
 
 #[test]
+fn a_move_is_reverted_or_postponed_while_two_other_nodes_are_down() {
+    let (original, moving) = (&[1, 2, 3, 4, 5, 6][..], &[1, 2, 3, 4, 5, 6, 7][..]);
+    let mut cluster = Cluster::new(&[2, 3, 4, 5, 6, 7], &[]);
+    for (now_ms, away, nodes) in [
+        (0, &[3, 6][..], original),
+        (1000, &[3], moving),
+        // A short absence costs no copy.
+        (2000, &[3, 6], moving),
+        (2400, &[3], moving),
+        (2600, &[3, 6], moving),
+        (3100, &[3, 6], original),
+        (9000, &[3, 6], original),
+        (9100, &[], moving),
+    ] {
+        assert_eq!(cluster.tick_and_list_nodes(now_ms, away), nodes, "at {now_ms}");
+    }
+}
+
+#[test]
 fn a_move_waits_while_commits_depend_on_the_leaving_segment() {
     // Node 1 is drained, or has two segments more than node 7.
     for (active, group_count) in [(&[2, 3, 4, 5, 6, 7][..], 1), (&[1, 2, 3, 4, 5, 6, 7], 2)] {

@@ -358,6 +358,37 @@ impl World {
         });
     }
 
+    /// Commits must continue on the four running hosts, and the move must end once the others are back.
+    pub(super) fn kill_two_hosts_during_move(&mut self) {
+        let drained = self.fault_rng.next_below(INITIAL_HOSTS);
+        let mut others = Vec::from_iter((0..INITIAL_HOSTS).filter(|host| *host != drained));
+        let away = [(); 2].map(|()| others.swap_remove(self.fault_rng.next_below(others.len())));
+        self.run_for_duration(100_000);
+        let apart = self.isolate_hosts(&[drained + INITIAL_HOSTS]);
+        self.drain_host(drained);
+        if self.fault_rng.chance_permille(750) {
+            let steps = [
+                ChangeStep::Creating,
+                ChangeStep::Publishing,
+                ChangeStep::Installing,
+                ChangeStep::CatchingUp,
+            ];
+            let step = steps[self.fault_rng.next_below(steps.len())];
+            self.run_until_change_step(step);
+        }
+        away.iter().for_each(|host| self.kill_host(*host));
+        if self.fault_rng.chance_permille(300) {
+            self.kill_writer();
+        }
+        for _ in 0..4 {
+            self.run_for_duration(100_000);
+            self.expect_commit(2_000_000);
+        }
+        away.iter().for_each(|host| self.start_host(*host));
+        self.network.unblock(apart);
+        self.expect_eventually("the move", |world| world.are_drained(&[drained]));
+    }
+
     pub(super) fn run_spare_takeover_script(&mut self) {
         let (away, _) = self.pick_one_zone_and_extra_host();
         let away = &away[self.fault_rng.next_below(3)..];

@@ -129,6 +129,11 @@ fn survives_slow_links_and_disks() {
 }
 
 #[test]
+fn a_move_stops_no_commits_while_two_nodes_are_down() {
+    assert_eq!(first_failure(Script::OutageDuringMove, 0..20), None);
+}
+
+#[test]
 fn spares_replace_nodes_that_stay_down() {
     assert_eq!(first_failure(Script::SpareNodesReplaceFailed, 0..6), None);
 }
