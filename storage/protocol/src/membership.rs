@@ -53,6 +53,8 @@ const MAX_LOST_SEGMENT_REPLACEMENTS: usize = 256;
 const TIMEOUTS_FOR_REFILLING_NODE: u64 = 10;
 /// A move that has stopped commits for `timeout_ms` divided by this value is reverted. A mere reconnection takes less.
 const BLOCKING_MOVE_TIMEOUT_DIVISOR: u64 = 20;
+/// After such a move, no other begins for this many timeouts. A node that is merely slow would make each one stop commits.
+const TIMEOUTS_AFTER_BLOCKING_MOVE: u64 = 4;
 
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -154,6 +156,8 @@ pub struct MembershipCore {
     unreachable_since_ms: BTreeMap<NodeId, u64>,
     /// When each node last failed to create a segment.
     creation_failed_at_ms: BTreeMap<NodeId, u64>,
+    /// Until when no move begins, because one has stopped commits.
+    moves_paused_until_ms: u64,
     lost_segments: BTreeSet<Address>,
     /// Segments that were considered lost but have responded since the last tick.
     reappeared_segments: Vec<Address>,
@@ -200,6 +204,7 @@ impl MembershipCore {
             node_pool: None,
             unreachable_since_ms: BTreeMap::new(),
             creation_failed_at_ms: BTreeMap::new(),
+            moves_paused_until_ms: 0,
             lost_segments: BTreeSet::new(),
             reappeared_segments: Vec::new(),
             reported_epochs: BTreeMap::new(),
@@ -387,7 +392,7 @@ impl MembershipCore {
         }
         let movable = newest.members().iter().filter_map(|member| {
             let reason = self.reason_to_replace_member(pg, member).filter(|reason| {
-                self.may_begin_change(*reason) && !self.does_move_stop_commits(writer, pg, newest, member)
+                self.may_begin_change(*reason) && !self.must_postpone_move(writer, pg, newest, member)
             })?;
             Some((reason, *member, self.choose_destination(pg, newest, member, &[], loads)?))
         });
@@ -485,6 +490,8 @@ impl MembershipCore {
         change.blocking_since_ms = is_blocking.then(|| change.blocking_since_ms.unwrap_or(self.now_ms));
         let grace_ms = self.timeout_ms / BLOCKING_MOVE_TIMEOUT_DIVISOR;
         if change.blocking_since_ms.is_some_and(|since_ms| self.now_ms.saturating_sub(since_ms) >= grace_ms) {
+            self.moves_paused_until_ms =
+                self.now_ms.saturating_add(self.timeout_ms.saturating_mul(TIMEOUTS_AFTER_BLOCKING_MOVE));
             core.abandon();
         }
         change.step = match core.next_step(writer) {

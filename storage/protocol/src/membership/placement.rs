@@ -80,6 +80,18 @@ impl MembershipCore {
             .or(self.is_node_inactive(member.node).then_some(ChangeReason::Drained))
     }
 
+    /// Whether a segment has to stay for now, for the sake of commits. One that is down or lost never has to.
+    pub(super) fn must_postpone_move(
+        &self,
+        writer: &WriterCore,
+        pg: PgId,
+        group: &Membership,
+        leaving: &GroupMember,
+    ) -> bool {
+        self.is_available(pg, leaving) && self.now_ms < self.moves_paused_until_ms
+            || self.does_move_stop_commits(writer, pg, group, leaving)
+    }
+
     /// Whether moving an available segment would stop commits for as long as the copy takes, because others are down or
     /// lag. During a move, commits need a write quorum without it. A single copy never has one, and moves regardless.
     pub(super) fn does_move_stop_commits(
@@ -161,7 +173,7 @@ impl MembershipCore {
                     continue;
                 }
                 let may_move =
-                    |m: &&GroupMember| m.zone == *zone && !self.does_move_stop_commits(writer, pg, group, m);
+                    |m: &&GroupMember| m.zone == *zone && !self.must_postpone_move(writer, pg, group, m);
                 for from in group.members().iter().filter(may_move) {
                     let is_full = group.is_full_segment(from.segment);
                     let excess = loads.segment_count(from.node) - loads.segment_count(to);
