@@ -211,7 +211,7 @@ pub(crate) fn describe_place(dir: &Path) -> Result<String> {
 /// hard-linked.
 fn clone_base_image_disk_bytes(archive: &Archive, plan: &RestorePlan, dir: &Path) -> u64 {
     let is_linked =
-        archive.location().directory().is_some_and(|folder| disk_space::is_same_disk(folder, dir));
+        archive.location().directory().is_some_and(|folder| disk_space::can_link_between(folder, dir));
     if is_linked { 0 } else { archive.base_backup_bytes(plan) }
 }
 

@@ -6,6 +6,7 @@ use crate::datadir::directory::ProcessMode;
 use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use redoubt_node::ShardOptions;
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -35,8 +36,16 @@ pub(crate) fn check_free_space(needs: &[(&Path, u64)]) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn is_same_disk(one: &Path, other: &Path) -> bool {
+fn is_same_disk(one: &Path, other: &Path) -> bool {
     one.metadata().is_ok_and(|one| other.metadata().is_ok_and(|other| one.dev() == other.dev()))
+}
+
+/// Whether a file in one directory can have a hard link in the other. That takes the same mount, and two volumes of a
+/// container are two mounts even on one disk.
+pub(crate) fn can_link_between(one: &Path, other: &Path) -> bool {
+    let mount_id =
+        |path| statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok().map(|file| file.stx_mnt_id);
+    is_same_disk(one, other) && mount_id(one) == mount_id(other)
 }
 
 /// Estimates the disk space that the storage nodes in a directory need for a new volume whose pages compress to

@@ -249,7 +249,7 @@ impl Folder {
     }
 
     pub(super) fn can_link_to(&self, archive: &Location) -> bool {
-        archive.directory().is_some_and(|at| disk_space::is_same_disk(at, &self.0))
+        archive.directory().is_some_and(|at| disk_space::can_link_between(at, &self.0))
     }
 
     pub(super) fn write_hold(&self, hold: RetentionHoldRef) -> Result<()> {
@@ -267,7 +267,11 @@ impl Folder {
     }
 
     fn read_hold(&self) -> Result<Option<StoredHold>> {
-        self.0.join(HOLD_FILE).try_exists()?.then(|| self.read_json(HOLD_FILE)).transpose()
+        // The file is looked for last, because the linking may remove it at any time.
+        match self.read_json(HOLD_FILE) {
+            Err(_) if !self.0.join(HOLD_FILE).try_exists()? => Ok(None),
+            stored => stored.map(Some),
+        }
     }
 
     /// Stores the init script. It may contain secrets, so it is encrypted with the data key of `parent`, if any.

@@ -74,6 +74,8 @@ pub struct BranchOrigin {
     /// The end of the branch's preparation, before which nothing may be restored. `None` while the branch is being
     /// prepared. The archiver then stores only log.
     pub opened: Option<PointInTime>,
+    /// The free disk space below which the branch stops. `None` stands for the disk's margin.
+    pub disk_reserve_bytes: Option<u64>,
 }
 
 /// The interface through which the archiver calls the server.

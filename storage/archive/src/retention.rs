@@ -21,6 +21,8 @@ const MIN_PLANNED_BYTES: u64 = 16 << 20;
 /// The space that expiry keeps free on the archive's disk, or an eighth of a small disk. It is more than the space
 /// below which storage nodes on the same disk slow down.
 const DISK_MARGIN_BYTES: u64 = 2 << 30;
+/// A branch's archive may take the disk space that is available to it, divided by this.
+const BRANCH_SHARE_DIVISOR: u64 = 4;
 
 /// The free space of a file system.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +68,16 @@ impl SizeBudget {
                 .max(disk.free_bytes)
         });
         Self { max_bytes, planned_bytes: max_bytes.clamp(MIN_PLANNED_BYTES, DEFAULT_PLANNED_BYTES) }
+    }
+
+    /// Lowers the budget to a branch's share of the disk. A branch stops at its reserve, and then expires nothing, so
+    /// its archive must yield long before. The share shrinks with the free space, so it also holds for many branches.
+    pub(crate) fn limit_to_branch_share(self, free_above_reserve_bytes: u64, archive_bytes: u64) -> Self {
+        let share_bytes = archive_bytes.saturating_add(free_above_reserve_bytes) / BRANCH_SHARE_DIVISOR;
+        Self {
+            max_bytes: self.max_bytes.min(share_bytes),
+            planned_bytes: self.planned_bytes.min(share_bytes.max(MIN_PLANNED_BYTES)),
+        }
     }
 }
 

@@ -4,7 +4,9 @@ use super::{
     ROWS, assert_refused, branch, folder_count, list, open_session, process_ids, query, start_parent, states,
     try_branch, try_query, write_script,
 };
-use crate::{DataDir, archive_objects, set_and_reload, start, wait_until};
+use crate::{
+    DataDir, archive_objects, copy_dir, query_restored, run_redoubt, set_and_reload, start, wait_until,
+};
 use redoubt_conformance::Server;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -51,6 +53,10 @@ fn history_folder(dir: &Path) -> PathBuf {
     let entries = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut folders = entries(dir.join("branches")).flat_map(|folder| entries(folder.join("data/archive")));
     folders.next().expect("the branch has an archive")
+}
+
+fn branch_data_dir(dir: &Path) -> PathBuf {
+    history_folder(dir).ancestors().nth(2).expect("the archive is in the data directory").into()
 }
 
 fn image_bytes(dir: &Path) -> u64 {
@@ -107,6 +113,8 @@ fn the_past_of_a_branch_has_the_rules_and_the_slots_of_its_parent() {
         ("SELECT * FROM redoubt_branches()", "managing branches from a branch"),
         ("SELECT redoubt_set_branch_outside_access('b', true)", "managing branches from a branch"),
         ("SELECT pg_read_file('archive_location')", "cannot access the server's files"),
+        ("SELECT pg_create_restore_point('p')", "a restore point on a branch"),
+        ("SELECT redoubt_snapshot('s')", "a snapshot of a branch"),
     ] {
         assert_refused(try_query(&server, "b", sql), reason);
     }
@@ -115,6 +123,7 @@ fn the_past_of_a_branch_has_the_rules_and_the_slots_of_its_parent() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("more than one branch or moment"));
     let restored = DataDir::new("history-restored");
     assert_refused(crate::restore(&history_folder(dir), &[], &restored.0), "the archive is a branch's");
+    assert_refused(run_redoubt(&["ctl", "backup", "create"], &branch_data_dir(dir)), "has no backups");
 
     let moment_of_parent = open_session(&server, &server.psql("SELECT pg_switch_wal()"));
     assert_refused(try_query(&server, "b", &past), "redoubt.max_moments");
@@ -204,4 +213,17 @@ fn a_branch_that_has_lost_its_log_begins_a_new_window() {
     assert_digests(&server, &[change_wide(&server, "DELETE FROM wide WHERE n = 9000")]);
     assert_refused(digest_at(&server, &first.0), OUTSIDE_WINDOW);
     assert!(image_bytes(dir) < 12 << 20, "{}", image_bytes(dir));
+}
+
+#[test]
+fn a_server_on_a_copy_of_a_branch_begins_with_a_whole_backup() {
+    let (home, copy) = (DataDir::new("history-copied"), DataDir::new("history-copy"));
+    let (server, dir) = (start_parent(&home, &[]), &home.0);
+    branch(dir, &["create", "b"]);
+    query(&server, "b", "INSERT INTO t VALUES (10)");
+    assert_eq!(server.stop(), Some(0));
+    copy_dir(&branch_data_dir(dir), &copy.0);
+    let server = start(&copy.0, &[]);
+    server.psql("SELECT pg_create_restore_point('first')");
+    assert_eq!(query_restored(&copy.0, &["--name", "first"], ROWS), "1,10");
 }

@@ -86,6 +86,8 @@ impl<'a> ArchiveSession<'a> {
         let origin = worker.host.branch_origin();
         let end = end.or_else(|| origin.map(|origin| branch::end_of_first_log(origin, catalog)));
         let archived_end = end.unwrap_or(PointInTime { lsn: worker.volume.vdl(), time: Time(0) });
+        let is_unusable = branch::was_left_by_branch(worker, &folder);
+        let (window, unfinished) = if is_unusable { (None, None) } else { (window, unfinished) };
         let archived_config_files = catalog
             .names_of_kind(ObjectKind::ConfigFiles)
             .next_back()

@@ -3,11 +3,12 @@
 use redoubt_page::Lsn;
 
 use super::ArchiveSession;
-use crate::archiver::BranchOrigin;
-use crate::base_backup::{Manifest, RunningBackup};
+use crate::archiver::{BranchOrigin, Worker};
+use crate::base_backup::{BaseBackupContents, Manifest, RunningBackup};
 use crate::catalog::ArchiveCatalog;
 use crate::error::Result;
 use crate::name::{ArchiveObjectName, ObjectKind};
+use crate::ownership::OwnedFolder;
 use crate::point_in_time::{PointInTime, Time};
 
 /// Returns the point from which a branch's log is archived, if the archive has no base backup yet.
@@ -16,6 +17,19 @@ pub(super) fn end_of_first_log(origin: &BranchOrigin, catalog: &ArchiveCatalog) 
     let time = origin.opened.map_or_else(Time::now, |opened| Time(opened.time.0 - 1));
     let last = catalog.contiguous_log_objects(Lsn::ZERO).last();
     last.map_or(PointInTime { lsn: Lsn::ZERO, time }, ArchiveObjectName::end_point)
+}
+
+/// Whether an ordinary server runs on a branch's data directory, and has no base backup of its own yet. It must not
+/// build on the branch's, because the result would claim to have all pages.
+pub(super) fn was_left_by_branch(worker: &Worker, OwnedFolder { store, catalog, .. }: &OwnedFolder) -> bool {
+    let omits_pages = |name| {
+        store
+            .get_json::<BaseBackupContents>(name)
+            .is_ok_and(|contents| contents.manifest.omits_inherited_pages)
+    };
+    worker.host.branch_origin().is_none()
+        && store.location.directory().is_some()
+        && catalog.names_of_kind(ObjectKind::BaseBackup).next_back().is_some_and(omits_pages)
 }
 
 impl ArchiveSession<'_> {

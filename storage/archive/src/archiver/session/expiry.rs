@@ -4,11 +4,18 @@ use super::ArchiveSession;
 use crate::error::Result;
 use crate::holds;
 use crate::name::ObjectKind;
-use crate::retention::{ArchiveLimits, SizeBudget, orphaned_image_objects};
+use crate::retention::{ArchiveLimits, DiskSpace, SizeBudget, orphaned_image_objects};
 
 impl ArchiveSession<'_> {
     pub(super) fn size_budget(&self, limits: &ArchiveLimits) -> SizeBudget {
-        SizeBudget::new(limits, self.worker.location.directory(), self.folder.catalog.total_bytes())
+        let (directory, archive_bytes) =
+            (self.worker.location.directory(), self.folder.catalog.total_bytes());
+        let budget = SizeBudget::new(limits, directory, archive_bytes);
+        let Some(origin) = self.worker.host.branch_origin() else { return budget };
+        directory.and_then(DiskSpace::measure).map_or(budget, |disk| {
+            let reserve_bytes = origin.disk_reserve_bytes.unwrap_or(disk.margin_bytes);
+            budget.limit_to_branch_share(disk.free_bytes.saturating_sub(reserve_bytes), archive_bytes)
+        })
     }
 
     pub(super) fn delete_expired_objects(&mut self, limits: &ArchiveLimits) -> Result<()> {
@@ -48,6 +55,9 @@ impl ArchiveSession<'_> {
     fn report_retention(&self, limits: &ArchiveLimits, is_cut: bool) {
         if is_cut {
             let reason = match limits.max_size_bytes {
+                _ if self.worker.host.branch_origin().is_some() => {
+                    "the branch's past exceeds redoubt.archive_size or its share of the disk"
+                }
                 Some(_) => "the archive exceeds redoubt.archive_size",
                 None => "the archive's disk is about to fill",
             };
