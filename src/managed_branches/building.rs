@@ -141,13 +141,13 @@ fn create_origin(
     links_at_once: bool,
 ) -> Result<(BaseImage, OriginSummary)> {
     let folder = &process.spec.folder;
-    let is_linked = links_at_once && folder.can_link_to(archive.location());
-    let mode = if is_linked { FetchMode::LinkOrCopy } else { FetchMode::OnDemand };
+    let can_link = folder.can_link_to(archive.location());
+    let mode = if can_link && links_at_once { FetchMode::LinkOrCopy } else { FetchMode::OnDemand };
     let image = cloning::create_origin(archive, plan, mode, &folder.data_dir())?;
     let mut origin = OriginSummary { lsn: image.lsn().get(), ..OriginSummary::default() };
-    // A moment's hold stays unconfirmed, so that it expires if this machine is lost. A branch publishes its index, so
-    // that the archive keeps only the objects that the branch needs.
-    if let Some(hold) = image.retention_hold().filter(|_| process.spec.name.is_some()) {
+    // A published index lets the archive keep only the objects that the clone needs. But a moment's hold on a remote
+    // archive stays unconfirmed, so that it expires if this machine is lost.
+    if let Some(hold) = image.retention_hold().filter(|_| can_link || process.spec.name.is_some()) {
         folder.write_hold(hold)?;
         let owner = format!("{} in {}", process.spec.label(), cloning::describe_place(&folder.0)?);
         image.publish_to_archive(&folder.origin_dir(), &owner)?;

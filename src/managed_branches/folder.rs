@@ -158,6 +158,9 @@ impl Folders {
             let trash = self.get(FolderKind::Trash, getrandom::u64()?);
             let _alone = self.lock_trash()?;
             self.create(&trash)?;
+            if folder.has_hold() {
+                fs::rename(folder.0.join(HOLD_FILE), trash.0.join(HOLD_FILE))?;
+            }
             fs::rename(folder.data_dir(), trash.data_dir())?;
         }
         Ok(())
@@ -173,16 +176,19 @@ impl Folders {
         outcomes.fold(Ok(()), Result::and)
     }
 
-    /// Replaces the holds of branches by links, if the archive is on the same disk. A branch then no longer depends on
-    /// where the archive is.
+    /// Replaces the holds of branches and moments by links, if the archive is on the same disk. They then no longer
+    /// depend on where the archive is.
     pub(super) fn link_held_origins(&self) -> Result<()> {
         let link = |folder: &Folder| -> Result<()> {
             let Some(stored) = folder.read_hold()? else { return Ok(()) };
-            // Its builder has the start lock.
-            if !folder.can_link_to(&stored.hold.location()?) || folder.try_lock_start()?.is_none() {
+            if !folder.can_link_to(&stored.hold.location()?) {
                 return Ok(());
             }
+            // A builder has the start lock, and needs that of the trash to replace a clone.
             let _alone = self.lock_trash()?;
+            if folder.try_lock_start()?.is_none() {
+                return Ok(());
+            }
             let Some(stored) = folder.read_hold()? else { return Ok(()) };
             BaseImage::fetch_published_objects(&folder.origin_dir())?;
             progress::mark_step("branch-linked");
@@ -192,7 +198,8 @@ impl Folders {
         let unless_dropped = |folder: &Folder| {
             link(folder).or_else(|error| if folder.0.exists() { Err(error) } else { Ok(()) })
         };
-        self.list(FolderKind::Branch)?.iter().map(unless_dropped).fold(Ok(()), Result::and)
+        let folders = [self.list(FolderKind::Branch)?, self.list(FolderKind::Moment)?].concat();
+        folders.iter().map(unless_dropped).fold(Ok(()), Result::and)
     }
 
     fn lock_trash(&self) -> Result<File> {

@@ -189,7 +189,9 @@ fn a_large_branch_starts_under_a_hold_and_gets_its_links_later() {
     branch(dir, &["reset", "b", "--to-start"]);
     wait_until("the hold is released", || hold_count(dir) == 0);
     assert!(list(dir)[0]["shared_bytes"].as_u64() > Some(0));
-    assert_eq!(query(&server, &lsn, ROWS), "1");
+    let mut past = open_session(&server, &lsn);
+    wait_until("the moment's hold is released", || hold_count(dir) == 0);
+    assert_eq!(past.run(&format!("{COUNT};")), "00000");
     // The stop links what the maintenance has not.
     branch(dir, &["create", "late"]);
     assert_eq!(server.stop(), Some(0));

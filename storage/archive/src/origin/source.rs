@@ -230,10 +230,7 @@ impl BaseImage {
     pub fn release_hold_of_abandoned_image(directory: &Path) -> Result<()> {
         let noted =
             fs::read(directory.join(HOLD_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        let Some(held): Option<RetentionHoldRef> = noted else { return Ok(()) };
-        // The archive may have moved with its data directory. An unconfirmed hold expires there.
-        Store::open_if_exists(held.location()?)?
-            .map_or(Ok(()), |archive| holds::release(&archive, &held.hold))
+        noted.map_or(Ok(()), |held: RetentionHoldRef| held.release())
     }
 
     /// Creates a point-in-time image that reads from the archive on demand. It first writes a retention hold, so that
