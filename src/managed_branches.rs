@@ -38,6 +38,8 @@ pub(crate) const HISTORY_DIR: &str = "archive";
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the list is read, to find the branches that have expired or that another process has dropped.
 const LIST_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the linking of a large clone waits, so that it does not slow the clone's first queries.
+const LINK_DELAY: Duration = Duration::from_secs(15);
 /// How often a wait checks its condition, and whether the caller was interrupted.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -55,7 +57,7 @@ impl Drop for ManagerGuard {
         MANAGER.lock().take();
         self.manager.children.end_all();
         // The directory of a stopped server may be moved.
-        if let Err(error) = self.manager.store.folders.link_held_origins() {
+        if let Err(error) = self.manager.store.folders.link_held_origins(Duration::ZERO) {
             tracing::warn!(%error, "a branch still depends on the archive");
         }
     }
@@ -103,7 +105,7 @@ fn maintain(manager: &Manager, stopped: &mpsc::Receiver<()>) {
         if is_list_due {
             check_list_at = Instant::now() + LIST_CHECK_INTERVAL;
             outcome = outcome.and(manager.store.discard_unused_folders());
-            outcome = outcome.and(manager.store.folders.link_held_origins());
+            outcome = outcome.and(manager.store.folders.link_held_origins(LINK_DELAY));
         }
         if is_list_due || last_error.is_none() {
             let error = outcome.and(manager.store.folders.empty_trash()).err().map(|error| error.to_string());

@@ -177,11 +177,13 @@ impl Folders {
     }
 
     /// Replaces the holds of branches and moments by links, if the archive is on the same disk. They then no longer
-    /// depend on where the archive is.
-    pub(super) fn link_held_origins(&self) -> Result<()> {
+    /// depend on where the archive is. Holds younger than `min_age` are left for later.
+    pub(super) fn link_held_origins(&self, min_age: Duration) -> Result<()> {
         let link = |folder: &Folder| -> Result<()> {
             let Some(stored) = folder.read_hold()? else { return Ok(()) };
-            if !folder.can_link_to(&stored.hold.location()?) {
+            if time_since_change(&folder.0.join(HOLD_FILE)).unwrap_or_default() < min_age
+                || !folder.can_link_to(&stored.hold.location()?)
+            {
                 return Ok(());
             }
             // A builder has the start lock, and needs that of the trash to replace a clone.
@@ -347,10 +349,9 @@ impl Folder {
 
     /// Returns how long ago the last lease ended.
     pub(super) fn idle_time(&self) -> Duration {
-        let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified());
-        let used_at = modified(&self.0.join(IN_USE_LOCK)).or_else(|_| modified(&self.0));
-        // The clock may have been set back.
-        used_at.map_or(Duration::ZERO, |at| at.elapsed().unwrap_or_else(|ahead| ahead.duration()))
+        time_since_change(&self.0.join(IN_USE_LOCK))
+            .or_else(|_| time_since_change(&self.0))
+            .unwrap_or_default()
     }
 
     /// Returns the LSN from which the clone starts, if its process accepts connections. A process whose outside access
@@ -444,6 +445,11 @@ impl Folder {
         }
         (own_bytes, shared_bytes)
     }
+}
+
+fn time_since_change(path: &Path) -> io::Result<Duration> {
+    // The clock may have been set back.
+    Ok(fs::metadata(path)?.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration()))
 }
 
 fn open_lock_file(path: &Path) -> io::Result<File> {

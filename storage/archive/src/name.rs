@@ -1,7 +1,7 @@
 //! Names of archived objects. A name encodes everything needed to plan a restore, so a listing of the store serves as
 //! the catalog.
 
-use std::fmt;
+use std::fmt::{self, Write};
 
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::ClockStamp;
@@ -54,6 +54,7 @@ impl ObjectKind {
     }
 }
 
+const USUAL_PATH_BYTES: usize = 96;
 const FOLDER_BY_KIND: [(ObjectKind, &str); 12] = [
     (ObjectKind::BaseBackup, "bases"),
     (ObjectKind::PageImages, "images"),
@@ -194,8 +195,20 @@ impl ArchiveObjectName {
 
     /// Parses an object path. Returns `None` if it is not the name of an archive object.
     pub(crate) fn parse(path: &str) -> Option<Self> {
+        Self::parse_fields(path).filter(|name| name.to_path() == path)
+    }
+
+    /// Like `to_string`, with one allocation. An index has tens of thousands of names.
+    pub(crate) fn to_path(self) -> String {
+        let mut path = String::with_capacity(USUAL_PATH_BYTES);
+        write!(path, "{self}").expect("a string takes any text");
+        path
+    }
+
+    /// Also accepts other spellings of the numbers. That is enough for a name from a checksummed object.
+    fn parse_fields(path: &str) -> Option<Self> {
         let (folder, rest) = path.split_once('/')?;
-        let mut fields = rest.split('-');
+        let mut fields = rest.split(['-']);
         let mut next = |radix| u64::from_str_radix(fields.next()?, radix).ok();
         let name = Self {
             kind: FOLDER_BY_KIND.iter().find(|(_, known)| *known == folder)?.0,
@@ -216,7 +229,7 @@ impl ArchiveObjectName {
                 })
             }),
         };
-        (name.after_lsn <= name.upto_lsn && name.to_string() == path).then_some(name)
+        (name.after_lsn <= name.upto_lsn).then_some(name)
     }
 }
 
@@ -234,13 +247,13 @@ impl fmt::Display for ArchiveObjectName {
 
 impl Serialize for ArchiveObjectName {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        serializer.serialize_str(&self.to_path())
     }
 }
 
 impl<'de> Deserialize<'de> for ArchiveObjectName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::parse(&String::deserialize(deserializer)?)
+        Self::parse_fields(&String::deserialize(deserializer)?)
             .ok_or_else(|| de::Error::custom("not an object's name"))
     }
 }

@@ -22,7 +22,7 @@ use crate::base_backup::{BaseBackupContents, Manifest, PAGES_PER_BACKUP_PART, pa
 use crate::error::{ArchiveError, Result, damaged_object_error, missing_origin_error};
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::pages::ScratchPages;
-use crate::parallel::parallel_map;
+use crate::parallel::{parallel_map, run_beside};
 use crate::point_in_time::Time;
 use crate::replay::records_above_lsn;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
@@ -230,15 +230,17 @@ impl BaseImage {
             BaseImageSource::new(archive.store.clone(), &plan.best_base_backup()),
         );
         let checkpoint = if uses_page_sorted_log { source.find_checkpoint(plan) } else { None };
-        // A backtrack needs no such check, because it reads all required pages before relying on them.
-        let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.has_all_objects(index));
         let start = checkpoint
             .map_or_else(|| BaseImageIndex::from_base_backup(&archive.store, plan.best_base_backup()), Ok)?;
-        if plan.is_on_demand {
-            source.check_images(&start.0, &plan.best_base_backup())?;
-        }
+        // A backtrack needs no check, because it reads all required pages before relying on them.
+        let objects = plan.is_on_demand.then(|| Vec::from_iter(start.0.objects()));
         let base_image = Self::from_archived_index(archive, store, Some(source), start, directory)?;
-        base_image.advance_to_target(archive, plan, commit_time, Self::save, progress).map(|()| base_image)
+        let check = || {
+            let mut checked = base_image.source.iter().zip(&objects);
+            checked.try_for_each(|(source, objects)| source.check_objects(objects, &plan.best_base_backup()))
+        };
+        run_beside(check, || base_image.advance_to_target(archive, plan, commit_time, Self::save, progress))?;
+        Ok(base_image)
     }
 
     /// Applies the archived log up to a restore plan's target. Calls `save` whenever the buffer of unsaved records is

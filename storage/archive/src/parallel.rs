@@ -50,6 +50,18 @@ pub(crate) fn consume_in_order<T: Sync, R: Send>(
     })
 }
 
+/// Runs `side` on another thread while this one runs `main`. An error of `side` comes first.
+pub(crate) fn run_beside(
+    side: impl Fn() -> Result<()> + Sync,
+    main: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().spawn_scoped(scope, &side);
+        let outcome = main();
+        finish(thread, &side).and(outcome)
+    })
+}
+
 /// Returns a thread's result. If the thread could not be started, does its work.
 fn finish<R>(thread: std::io::Result<thread::ScopedJoinHandle<'_, R>>, work: impl FnOnce() -> R) -> R {
     match thread {

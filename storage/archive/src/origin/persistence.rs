@@ -75,17 +75,19 @@ impl BaseImage {
     /// When the directory cannot be written, or an object is damaged. Nothing is lost in that case.
     pub fn save(&self) -> Result<()> {
         let index = self.checkpoint()?;
-        let needed: BTreeSet<_> = self.state.lock().index.objects().chain([index]).collect();
-        let is_needed = |name: &ArchiveObjectName| {
-            needed.contains(name) || name.kind == ObjectKind::Log && name.upto_lsn >= index.upto_lsn
-        };
         let all = self.store.list_objects_of_kinds(&[
             ObjectKind::BaseImageIndex,
             ObjectKind::PageImages,
             ObjectKind::Changes,
             ObjectKind::Log,
         ])?;
-        self.store.delete(&all.names().copied().filter(|name| !is_needed(name)).collect::<Vec<_>>())
+        let is_later_log =
+            |name: &ArchiveObjectName| name.kind == ObjectKind::Log && name.upto_lsn >= index.upto_lsn;
+        let mut unneeded = BTreeSet::from_iter(all.names().copied().filter(|name| !is_later_log(name)));
+        for name in self.state.lock().index.objects().chain([index]) {
+            unneeded.remove(&name);
+        }
+        self.store.delete(&Vec::from_iter(unneeded))
     }
 
     /// Saves this point-in-time image, and keeps the objects of its earlier saved states. Returns the name of the index

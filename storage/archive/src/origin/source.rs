@@ -111,21 +111,23 @@ impl BaseImageSource {
             .filter(|(index, _)| index.base == Some(plan.best_base_backup()))
     }
 
-    /// Whether the head (the archive's copy of the log, sorted by page) still has all objects that the checkpoint
-    /// `index` needs from it.
-    pub(super) fn has_all_objects(&self, index: &BaseImageIndex) -> bool {
-        let needed = index.objects().filter(|name| !name.is_base_backup_images());
-        let missing = self.page_sorted_log_or_archive_store().find_missing(needed, list_pages_and_changes);
-        missing.is_ok_and(|missing| missing.is_empty())
-    }
-
-    /// Checks that the archive has every base backup object named in `index`. Checking the backup's manifest is not
-    /// enough, because a manifest still names objects that have been lost.
-    pub(super) fn check_images(&self, index: &BaseImageIndex, base: &ArchiveObjectName) -> Result<()> {
-        let needed = index.objects().filter(ArchiveObjectName::is_base_backup_images);
-        let missing = self.archive.find_missing(needed, |archive| {
+    /// Checks that the archive still has these objects of `base` and of its head (its copy of the log, sorted by page).
+    /// A manifest or a checkpoint also names objects that have been lost.
+    pub(super) fn check_objects(
+        &self,
+        objects: &[ArchiveObjectName],
+        base: &ArchiveObjectName,
+    ) -> Result<()> {
+        let (of_base, of_head): (Vec<_>, Vec<_>) =
+            objects.iter().copied().partition(ArchiveObjectName::is_base_backup_images);
+        let mut missing = self.archive.find_missing(of_base, |archive| {
             archive.list_from_lsn(ObjectKind::PageImages, base.full_base_backup().after_lsn)
         })?;
+        if !of_head.is_empty() {
+            missing.extend(
+                self.page_sorted_log_or_archive_store().find_missing(of_head, list_pages_and_changes)?,
+            );
+        }
         missing.first().map_or(Ok(()), |name| Err(damaged_object_error(name, "it is missing")))
     }
 

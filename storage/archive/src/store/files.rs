@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, AtFlags, fadvise, statat};
+use rustix::io::Errno;
 
 use super::Store;
 use crate::catalog::ArchiveCatalog;
@@ -30,8 +31,14 @@ impl Store {
             let listed = listing(self)?;
             return Ok(names.into_iter().filter(|name| !listed.contains(name)).collect());
         };
-        let if_missing = |name: ArchiveObjectName| {
-            root.join(name.to_string()).try_exists().map(|exists| (!exists).then_some(name)).transpose()
+        let root = match File::open(root) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::from_iter(names)),
+            root => root.map_err(|error| self.location.store_error(error))?,
+        };
+        let if_missing = |name: ArchiveObjectName| match statat(&root, name.to_path(), AtFlags::empty()) {
+            Ok(_) => None,
+            Err(Errno::NOENT) => Some(Ok(name)),
+            Err(error) => Some(Err(error.into())),
         };
         let missing: io::Result<_> = names.into_iter().filter_map(if_missing).collect();
         missing.map_err(|error| self.location.store_error(error))
