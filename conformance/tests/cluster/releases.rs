@@ -257,6 +257,14 @@ fn nodes_of_both_releases_transfer_pages_to_each_other() {
         server.psql(LOAD_SQL);
     }
     let (expected, mut restarted) = (server.psql(DIGEST_QUERY), Vec::new());
+    // Pages all over the table change during each transfer, so the donor sends some that are newer than its start.
+    let page_count = server.psql("SELECT pg_relation_size('t') / 8192");
+    let change_sql = format!(
+        "WITH changed AS (UPDATE t SET h = h + 1000000 WHERE ctid = ANY (ARRAY(
+            SELECT format('(%s,1)', floor(random() * {page_count}))::tid FROM generate_series(1, 20))) RETURNING 1)
+        SELECT count(*) FROM changed"
+    );
+    let change_count = std::cell::Cell::new(0);
     for binary in [&new, &old] {
         // These nodes have the full segments. The first of them only has peers of the other release.
         for node in [1, 3, 5] {
@@ -272,10 +280,14 @@ fn nodes_of_both_releases_transfer_pages_to_each_other() {
                 &["start", "--processes", "--node", &node.to_string()],
             ));
             wait("the node has its pages", || {
+                let changed: u64 = server.psql(&change_sql).parse().expect("a count");
+                change_count.update(|count| count + changed);
                 has_counted(node, "peer_images")
                     && members::is_caught_up(&members::cluster_status(&dir), node)
             });
         }
         assert_eq!(server.psql(DIGEST_QUERY), expected);
+        assert_eq!(server.psql("SELECT sum(h / 1000000) FROM t"), change_count.get().to_string());
+        assert!(change_count.get() > 0);
     }
 }
