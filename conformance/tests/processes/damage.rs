@@ -1,4 +1,4 @@
-//! Tests that damage to the nodes' page files costs only the pages that have no other copy.
+//! Tests that damage to the nodes' files costs only the pages that have no other copy.
 
 use crate::WAIT_TIMEOUT;
 use redoubt_conformance::members::{cluster_status, member_pid, protection_groups, send_signal};
@@ -23,6 +23,10 @@ const ROW_COUNT: u64 = 12_000;
 const COUNT_SQL: &str = "SELECT count(*) FROM t WHERE length(v) = 1808";
 
 fn start(dir: &Path) -> Server {
+    start_with(dir, &[])
+}
+
+fn start_with(dir: &Path, arguments: &[&str]) -> Server {
     let small = [
         "--processes",
         "-cshared_buffers=32MB",
@@ -32,7 +36,7 @@ fn start(dir: &Path) -> Server {
         "-credoubt.file_cache_size=0",
         "-credoubt.prewarm=off",
     ];
-    Server::start_with(dir, unused_port(), &small)
+    Server::start_with(dir, unused_port(), &[&small, arguments].concat())
 }
 
 #[track_caller]
@@ -139,6 +143,41 @@ fn a_wrong_bit_in_each_full_segment_loses_nothing() {
         let is_repaired = |node| node_counter(status, node, "damage_repaired") >= Some(64);
         FULL_NODES.into_iter().all(is_repaired) && status["writer"]["copies_missing"] == 0
     });
+}
+
+#[test]
+fn a_corrupt_block_of_the_newest_chunk_is_fetched_again_after_a_restart() {
+    const SUM_SQL: &str = "SELECT sum(n) FROM t";
+    let dir = scratch_dir("newest-chunk").join("data");
+    let server = start_with(&dir, &["--readers=1"]);
+    // Each row has a page, so that no later record shows that an update is missing.
+    server.psql(
+        "CREATE TABLE t WITH (fillfactor = 10, autovacuum_enabled = off) AS
+        SELECT id, 0 n, repeat('x', 900) FROM generate_series(1, 300) id",
+    );
+    (1..=300).for_each(|id| drop(server.psql(&format!("UPDATE t SET n = 1 WHERE id = {id}"))));
+    // The next writer's epoch makes each node write a slot.
+    send_signal(&dir, "instance-1", "-KILL");
+    wait_for_status(&dir, "the next writer", |_| server.try_psql("CREATE TABLE later ()").is_ok());
+    assert_eq!(server.stop(), Some(0));
+
+    let chunks = fs::read_dir(dir.join("node-1/data/log")).expect("a folder").flatten();
+    let used_bytes = |path: &Path| fs::read(path).expect("read").iter().rposition(|byte| *byte != 0);
+    let ends = chunks.filter_map(|chunk| Some((used_bytes(&chunk.path())?, chunk.path())));
+    let [(end, path)] = &Vec::from_iter(ends)[..] else { panic!("the log has more than one chunk") };
+    let file = fs::File::options().write(true).open(path).expect("the file");
+    file.write_all_at(&[0x77; 64 << 10], *end as u64 - (512 << 10)).expect("written");
+
+    let server = start_with(&dir, &["--readers=1"]);
+    server.psql("DROP TABLE later");
+    wait_for_status(&dir, "the repair", |status| {
+        node_counter(status, 1, "damage_repaired") >= Some(1) && status["writer"]["copies_missing"] == 0
+    });
+    let others = [2, 3, 4, 5, 6].map(|node| format!("node-{node}"));
+    others.iter().for_each(|node| send_signal(&dir, node, "-STOP"));
+    let sum = server.try_psql(&format!("SET statement_timeout = '60s'; {SUM_SQL}"));
+    others.iter().for_each(|node| send_signal(&dir, node, "-CONT"));
+    assert_eq!(sum.as_deref(), Ok("300"));
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(crate) struct RecoveredNode {
     pub(crate) state: NodeState,
     /// Whether some of the node's flushed data is unreadable.
     pub(crate) has_corruption: bool,
+    /// Whether a block may be missing from an index that this start has built by a scan. No read would notice that.
+    pub(crate) may_lack_blocks: bool,
     /// Whether a slot or a chunk has the node's complete state. Otherwise the node holds no segments.
     pub(crate) is_found: bool,
 }
@@ -108,11 +110,14 @@ async fn recover_node<S: Storage>(
     }
     let in_slot = || Some((slot?.nodes.get(index)?.clone(), log_end?.append_generation()));
     let Some((mut state, since)) = found.or_else(in_slot) else {
-        return Ok(RecoveredNode { state: NodeState::default(), has_corruption: true, is_found: false });
+        let state = NodeState::default();
+        return Ok(RecoveredNode { state, has_corruption: true, may_lack_blocks: true, is_found: false });
     };
     add_checkpointed_segments(&mut state, checkpoint, index)?;
     let recent = &scanned[scanned.partition_point(|chunk| chunk.generation < since)..];
-    has_corruption |= lacks_flushed_blocks(log, recent, since, log_end, index);
+    let lacks_recent_blocks = lacks_flushed_blocks(log, recent, since, log_end, index);
+    has_corruption |= lacks_recent_blocks;
+    let may_lack_blocks = lacks_recent_blocks || may_have_hole_in_older_chunk(log, scanned, since, index);
     for chunk in recent {
         for block in
             chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::StateChanges)
@@ -125,7 +130,7 @@ async fn recover_node<S: Storage>(
         }
     }
     remove_replaced_segments(&mut state);
-    Ok(RecoveredNode { state, has_corruption, is_found: true })
+    Ok(RecoveredNode { state, has_corruption, may_lack_blocks, is_found: true })
 }
 
 /// Whether a block that the node has flushed is missing in `recent`, the chunks from generation `since` on.
@@ -145,6 +150,23 @@ fn lacks_flushed_blocks<S: Storage>(
         let by_slot = log_end.filter(|_| at == 0).map(|end| end.blocks_per_node);
         let flushed = by_next.iter().chain(&by_slot).map(|counts| counts[index]).max();
         chunk.scan.has_corruption(log.nodes()[index], index, flushed.unwrap_or(0))
+    })
+}
+
+/// Whether one of the node's blocks may be missing in a chunk before generation `since` that has no index on disk. Only
+/// the next chunk tells how many there were, and it also counts those of a torn write.
+fn may_have_hole_in_older_chunk<S: Storage>(
+    log: &Log<S>,
+    scanned: &[ScannedChunk],
+    since: LogGeneration,
+    index: usize,
+) -> bool {
+    let find = |generation| scanned.iter().find(|chunk| chunk.generation == generation);
+    let unindexed = log.chunks().into_iter().filter(|chunk| chunk.generation < since && !chunk.is_sealed());
+    unindexed.filter_map(|chunk| find(chunk.generation)).any(|chunk| {
+        let next = find(chunk.generation.next());
+        let flushed = next.and_then(|next| next.scan.previous_chunk_block_counts(&next.bytes));
+        flushed.is_none_or(|counts| chunk.scan.has_corruption(log.nodes()[index], index, counts[index]))
     })
 }
 

@@ -18,7 +18,7 @@ use super::compression::decompress_payload;
 use super::entry::IndexEntry;
 use super::error::LogError;
 use super::position::{LogGeneration, LogId};
-use super::ring::{CONCURRENT_CHUNK_READS, Chunk, ChunkIndex, INDEX_COPY_STEP_BYTES, Log};
+use super::ring::{CONCURRENT_CHUNK_READS, Chunk, ChunkIndex, INDEX_COPY_STEP_BYTES, Log, chunk_name};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
 use crate::time_slice::{radix_sort, sort_by_key, yield_if_time_slice_used};
 
@@ -67,7 +67,7 @@ impl<S: Storage> Log<S> {
     /// was written more than once appears more than once, newest location first.
     ///
     /// # Errors
-    /// When the device fails. A damaged index is not an error: it is rebuilt from the records.
+    /// When the device fails. A damaged index is rebuilt from the records, unless some of those are damaged too.
     pub async fn find_page_records(
         &self,
         pg: PgId,
@@ -150,14 +150,16 @@ impl<S: Storage> Log<S> {
         chunk: &Rc<Chunk>,
         block: usize,
     ) -> Result<Rc<Vec<IndexEntry>>, LogError> {
-        let at = match &*chunk.index.borrow() {
-            ChunkIndex::Sealed(index) => index.block_offset(block),
+        let (at, first_page) = match &*chunk.index.borrow() {
+            ChunkIndex::Sealed(index) => (index.block_offset(block), index.first_page_of_block(block)),
             ChunkIndex::Open(_) => panic!("only a sealed chunk has index blocks"),
         };
         let (device, log_id, generation) = (self.device(chunk), self.config.log_id, chunk.generation);
         let read = async move {
             let bytes = device.read_at(at as u64, INDEX_BLOCK_BYTES).await.ok()?;
-            Some(read_index_block(log_id, generation, &bytes)?.collect())
+            let entries = Vec::from_iter(read_index_block(log_id, generation, &bytes)?);
+            // The checksum does not cover the block's place in the index.
+            (entries.first()?.page == first_page).then_some(entries)
         };
         if let Some(entries) = self.index_cache.get((generation, at), read).await {
             return Ok(entries);
@@ -165,6 +167,12 @@ impl<S: Storage> Log<S> {
         // Return the whole chunk's entries. They are sorted like those of one block, and the caller filters them.
         let (bytes, scan) =
             self.scan_chunk(chunk.file_number, chunk.generation, chunk.data_end.get()).await?;
+        let mut nodes = self.config.nodes.iter().zip(chunk.blocks_per_node.get()).enumerate();
+        if nodes.any(|(slot, (node, count))| scan.lacks_sealed_blocks(*node, slot, count)) {
+            let reason =
+                format!("{} has damage both in its index and in its records", chunk_name(chunk.file_number));
+            return Err(LogError::ReadFailed(std::io::Error::other(reason)));
+        }
         Ok(Rc::new(self.index_from_scan(&bytes, &scan).sorted_entries()))
     }
 

@@ -24,12 +24,9 @@ use super::sealed::{Footer, SealedIndex};
 use super::tail_cache::TailCache;
 use crate::bad_sectors::read_tolerating_bad_sectors;
 
-/// How many bytes at the start of a chunk are read to find its generation number.
-const CHUNK_HEAD_BYTES: usize = 4096;
-/// In a log that several storage nodes share, how many bytes at the start of a log chunk are read to find its
-/// generation (sequence number). A chunk starts with blocks of node state. This size covers two of them, in case the
-/// write of the first was lost.
-const SHARED_LOG_CHUNK_PREFIX_BYTES: usize = 40 << 10;
+/// How many bytes at the start of a chunk are read to find its generation. This size covers more than the first block, in
+/// case its write was lost.
+const CHUNK_HEAD_BYTES: usize = 40 << 10;
 /// How many index blocks are cached per cached record block. Index blocks get more, because looking up a page reads one
 /// index block in most of the log's chunks.
 const INDEX_BLOCKS_CACHED_PER_RECORD_BLOCK: usize = 4;
@@ -95,13 +92,14 @@ impl<S: Storage> Log<S> {
         &self,
         file_number: u32,
     ) -> Result<(u32, Option<(Chunk, Option<ScannedChunk>)>), LogError> {
-        let Some(generation) = self.read_generation(file_number).await? else {
-            return Ok((file_number, None));
-        };
-        if let Some((footer, index)) = self.read_sealed_index(file_number, generation).await? {
-            let chunk = chunk_from_footer(generation, file_number, &footer, ChunkIndex::Sealed(index));
+        let generation = self.read_generation(file_number).await?;
+        // An older index is left from the file's previous use. A newer one shows that the chunk's start is damaged.
+        let is_current = |(footer, _): &(Footer, SealedIndex)| Some(footer.generation) >= generation;
+        if let Some((footer, index)) = self.read_sealed_index(file_number).await?.filter(is_current) {
+            let chunk = chunk_from_footer(footer.generation, file_number, &footer, ChunkIndex::Sealed(index));
             return Ok((file_number, Some((chunk, None))));
         }
+        let Some(generation) = generation else { return Ok((file_number, None)) };
         let (bytes, scan) = self.scan_chunk(file_number, generation, self.config.chunk_bytes).await?;
         let index = ChunkIndex::Open(self.index_from_scan(&bytes, &scan));
         let chunk = self.chunk_from_scan(generation, file_number, &scan, index);
@@ -158,10 +156,9 @@ impl<S: Storage> Log<S> {
     }
 
     /// Returns the generation number under which a chunk file was last used, or `None` if it was never used. Reads only
-    /// one block if possible.
+    /// its start if possible.
     async fn read_generation(&self, file_number: u32) -> Result<Option<LogGeneration>, LogError> {
-        let head_bytes =
-            if self.config.nodes.len() > 1 { SHARED_LOG_CHUNK_PREFIX_BYTES } else { CHUNK_HEAD_BYTES };
+        let head_bytes = CHUNK_HEAD_BYTES;
         let mut head = self.read(file_number, 0, head_bytes).await?.0;
         // A node with segments of many protection groups starts a generation with a larger block.
         if let Some(bytes) = declared_block_bytes(&head)
@@ -200,15 +197,11 @@ impl<S: Storage> Log<S> {
 
     /// Reads the footer of a log chunk's index, and the index summary that is kept in memory. Returns `None` if the
     /// index is missing or damaged.
-    async fn read_sealed_index(
-        &self,
-        file_number: u32,
-        generation: LogGeneration,
-    ) -> Result<Option<(Footer, SealedIndex)>, LogError> {
+    async fn read_sealed_index(&self, file_number: u32) -> Result<Option<(Footer, SealedIndex)>, LogError> {
         let footer_at = self.config.chunk_bytes - SECTOR_BYTES;
         let bytes = self.read(file_number, footer_at, SECTOR_BYTES).await?.0;
         let Some(footer) = Footer::decode(&bytes, self.config.chunk_bytes) else { return Ok(None) };
-        if footer.generation != generation || footer.log_id != self.config.log_id {
+        if footer.log_id != self.config.log_id {
             return Ok(None);
         }
         let summary = self.read(file_number, footer.summary_offset(), footer.summary_bytes as usize).await?.0;

@@ -161,6 +161,13 @@ impl ChunkScan {
         present.contains(&false)
     }
 
+    /// Like [`Self::has_corruption`], for a chunk whose footer gives the node `count` blocks. That count may include the
+    /// torn blocks of the last write, but never ends with one.
+    pub(super) fn lacks_sealed_blocks(&self, node: NodeId, slot: usize, count: u32) -> bool {
+        let has_last = |last| self.blocks_of_node(node).any(|block| block.header.sequence == last);
+        self.has_corruption(node, slot, 0) || !count.checked_sub(1).is_none_or(has_last)
+    }
+
     /// Returns the parts of the node's state that the chunk begins with, or `None` if any part is missing.
     pub fn node_state_parts<'a>(&self, bytes: &'a [u8], node: NodeId) -> Option<Vec<&'a [u8]>> {
         let blocks = self.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::NodeState);

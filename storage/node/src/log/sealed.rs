@@ -196,6 +196,11 @@ impl SealedIndex {
         self.index_offset as usize + block * INDEX_BLOCK_BYTES
     }
 
+    /// Returns the page of the first entry in index block `block`.
+    pub fn first_page_of_block(&self, block: usize) -> PageId {
+        self.first_page_per_index_block[block]
+    }
+
     /// Returns the index blocks that may contain the page's entries. Empty if the Bloom filter rules the page out.
     pub fn blocks_for_page(&self, page: PageId) -> std::ops::Range<usize> {
         let places = filter_bit_positions(page, self.bloom_filter.len() * 64);

@@ -95,7 +95,10 @@ impl<S: Storage> Shard<S> {
             nodes.push(open_node(&*storage, &identity, slot, &memories, &options, placeholder_prefix).await?);
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
-        restore_segments(&log, &mut scanned, &nodes, &memories, slots.unrepaired.get().promises).await?;
+        let mut unrepaired = slots.unrepaired.get();
+        unrepaired.corrupt_nodes |=
+            restore_segments(&log, &mut scanned, &nodes, &memories, unrepaired.promises).await?;
+        slots.unrepaired.set(unrepaired);
         let shard =
             Self { slots, ..Self::assemble(storage, log, nodes, options, identity, handle, outbound) };
         for node in &shard.nodes {

@@ -24,13 +24,15 @@ type RestoringSegments = BTreeMap<SegmentId, RestoringSegment>;
 /// Restores the segments of all nodes. Besides the chunks in `scanned`, this reads the parts of indexed chunks that have
 /// records above a segment's restore point. Those are read one at a time, because a segment that is receiving pages may
 /// have any number of them. The ones with damaged copies are added to `scanned`.
+///
+/// Returns a bit for each node that has lost records.
 pub(super) async fn restore_segments<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<ScannedChunk>,
     nodes: &[Node<S>],
     recovered: &[RecoveredNode],
     may_have_lost_promises: bool,
-) -> Result<(), ShardError> {
+) -> Result<u8, ShardError> {
     let mut restoring: Vec<RestoringSegments> = nodes
         .iter()
         .zip(recovered)
@@ -55,9 +57,14 @@ pub(super) async fn restore_segments<S: Storage>(
             }
         }
     }
-    for (node, segments) in nodes.iter().zip(restoring) {
+    let mut corrupt_nodes = 0;
+    for (slot, (node, segments)) in nodes.iter().zip(restoring).enumerate() {
         let store = Rc::clone(&node.store.borrow());
-        for (segment, RestoringSegment { mut core, applied_lsn, is_valid }) in segments {
+        for (segment, RestoringSegment { mut core, applied_lsn, saved_complete_lsn, is_valid }) in segments {
+            // The log does not keep the records of a segment that has left its group.
+            let has_lost_records = core.scl() < saved_complete_lsn && !core.is_removed_from_group();
+            corrupt_nodes |= u8::from(has_lost_records) << slot;
+            let is_valid = is_valid && !has_lost_records;
             core.on_coalesced(applied_lsn.min(core.max_coalescible_lsn()));
             core.set_undamaged(is_valid);
             if may_have_lost_promises {
@@ -71,17 +78,23 @@ pub(super) async fn restore_segments<S: Storage>(
             node.insert_segment(core);
         }
     }
-    Ok(())
+    Ok(corrupt_nodes)
 }
 
 fn segments_at_restore_points<S: Storage>(node: &Node<S>, recovered: &RecoveredNode) -> RestoringSegments {
     let mut segments = RestoringSegments::new();
     for (segment, state) in &recovered.state.segments {
         let applied_lsn = node.store.borrow().applied_lsn(*segment);
-        let point = advance_start_lsns_to_applied(state.start_lsns, applied_lsn);
+        let mut point = state.start_lsns;
+        let saved_complete_lsn = point.complete_lsn;
+        if recovered.may_lack_blocks {
+            // The saved state may be newer than the block. Linking all records again turns the loss into a gap.
+            point.complete_lsn = point.complete_lsn.min(point.coalesced_lsn);
+        }
+        let point = advance_start_lsns_to_applied(point, applied_lsn);
         let core = SegmentCore::restore(state.control.clone(), point);
-        segments
-            .insert(*segment, RestoringSegment { core, applied_lsn, is_valid: !recovered.has_corruption });
+        let is_valid = !recovered.has_corruption;
+        segments.insert(*segment, RestoringSegment { core, applied_lsn, saved_complete_lsn, is_valid });
     }
     segments
 }
@@ -106,6 +119,8 @@ struct RestoringSegment {
     core: SegmentCore,
     /// The LSN up to which the segment's records are in page images.
     applied_lsn: Lsn,
+    /// The LSN up to which the segment had every record when its state was saved.
+    saved_complete_lsn: Lsn,
     /// Whether everything read so far was valid.
     is_valid: bool,
 }

@@ -11,6 +11,7 @@ use redoubt_node::log::error::LogError;
 use redoubt_node::log::open::ScannedChunk;
 use redoubt_node::log::position::LogId;
 use redoubt_node::log::ring::{Log, LogConfig, MIN_CHUNK_BYTES, WriteGroup};
+use redoubt_node::log::sealed::{Footer, INDEX_BLOCK_BYTES};
 use redoubt_page::{Lsn, Op, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch};
 use redoubt_protocol::{BatchBuilder, LogPositions, NodeId, SegmentId};
 
@@ -195,6 +196,51 @@ fn a_damaged_index_is_rebuilt() {
                 "round {round}, byte {at} of chunk {place}"
             );
         }
+    }
+}
+
+/// Returns the storage of a log whose first chunks are sealed, and the footer of the first one.
+fn storage_with_sealed_chunks() -> (CrashSimStorage, Footer) {
+    let storage = CrashSimStorage::new();
+    let log = create(&storage);
+    fill(&log, 1, 1500);
+    while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
+    let bytes = storage.durable_contents(&chunk_file(0)).expect("it exists");
+    let footer = Footer::decode(&bytes[MIN_CHUNK_BYTES - SECTOR_BYTES..], MIN_CHUNK_BYTES).expect("a footer");
+    (storage, footer)
+}
+
+#[test]
+fn a_sealed_chunk_with_a_blank_start_keeps_its_index() {
+    let (storage, _) = storage_with_sealed_chunks();
+    storage.damage(&chunk_file(0), 0, &vec![0; 64 << 10]);
+    let (log, _) = reopen(&storage);
+    let entries = expect_ready(log.index_entries(&log.chunks()[0])).expect("read");
+    assert_eq!(entries.iter().map(|entry| entry.lsn.get()).min(), Some(1));
+}
+
+#[test]
+fn an_index_block_in_the_place_of_another_is_rebuilt() {
+    let (storage, footer) = storage_with_sealed_chunks();
+    assert!(footer.index_block_count > 1);
+    let (bytes, at) =
+        (storage.durable_contents(&chunk_file(0)).expect("it exists"), footer.index_offset_bytes);
+    let first_block = &bytes[at as usize..][..INDEX_BLOCK_BYTES];
+    storage.damage(&chunk_file(0), u64::from(at) + INDEX_BLOCK_BYTES as u64, first_block);
+    assert_eq!(readable_lsns(&reopen(&storage).0, 0), lsns_upto(1500));
+}
+
+#[test]
+fn an_index_is_not_rebuilt_without_the_records_of_corrupt_blocks() {
+    const DAMAGED_BYTES: u32 = 128 << 10;
+    for is_at_end in [false, true] {
+        let (storage, footer) = storage_with_sealed_chunks();
+        let at = if is_at_end { footer.data_end - DAMAGED_BYTES } else { DAMAGED_BYTES };
+        storage.damage(&chunk_file(0), at.into(), &vec![0x5a; DAMAGED_BYTES as usize]);
+        storage.damage(&chunk_file(0), footer.index_offset_bytes.into(), &[0x5a; 8]);
+        let (log, _) = reopen(&storage);
+        let entries = expect_ready(log.index_entries(&log.chunks()[0]));
+        assert!(matches!(entries, Err(LogError::ReadFailed(_))), "at {at}");
     }
 }
 

@@ -217,6 +217,27 @@ fn a_slot_reveals_the_loss_of_the_last_log_write_at_every_start() {
 }
 
 #[test]
+fn a_hole_in_a_chunk_without_an_index_is_a_gap_at_every_start() {
+    // The damaged chunk is the newest one, or an older one that has lost its footer too.
+    for record_count in [8, 400] {
+        let mut nodes = ShardHarness::with_local_nodes(6, 1);
+        (0..record_count)
+            .for_each(|page| nodes.append_record(page % 8, LONG_ITEM_BYTES, &all_nodes(), false));
+        nodes.seal(3, &all_nodes());
+        assert_eq!(nodes.counters().chunks_in_use > 1, record_count > 8);
+        let chunk_bytes = log_files(&nodes)[0].len() as u64;
+        for at in [2 * LONG_ITEM_BYTES as u64, chunk_bytes - 512] {
+            nodes.storage.damage("log/chunk-00000", at, &[0x5a; 512]);
+        }
+        for seed in 0..3 {
+            nodes.restart(seed);
+            let status = nodes.status(0);
+            assert!(!status.is_undamaged && status.scl < Lsn::new(3), "{record_count} records: {status:?}");
+        }
+    }
+}
+
+#[test]
 fn slots_are_encrypted() {
     const ZSTD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
     for cipher in [None, Some(redoubt_crypto::Cipher::new([7; 32]))] {

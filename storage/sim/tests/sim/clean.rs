@@ -55,6 +55,13 @@ fn an_embedded_segment_fills_many_gaps_under_load() {
     assert_eq!(run(303_060, &options, Trace::Off).failure, None);
 }
 
+/// In this seed, a block of the newest chunk rots, and the node restarts from a slot that is newer than the block.
+#[test]
+fn a_node_misses_the_records_of_a_corrupt_block_without_an_index() {
+    let options = Options { copies: CopyCount::Three, ..Options::default() };
+    assert_eq!(run(326_357, &options, Trace::Off).failure, None);
+}
+
 #[test]
 fn pipelined_batches_lose_no_data() {
     for seed in 0..40 {
