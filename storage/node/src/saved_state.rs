@@ -117,7 +117,8 @@ async fn recover_node<S: Storage>(
     let recent = &scanned[scanned.partition_point(|chunk| chunk.generation < since)..];
     let lacks_recent_blocks = lacks_flushed_blocks(log, recent, since, log_end, index);
     has_corruption |= lacks_recent_blocks;
-    let may_lack_blocks = lacks_recent_blocks || may_have_hole_in_older_chunk(log, scanned, since, index);
+    let may_lack_blocks =
+        lacks_recent_blocks || may_have_hole_in_older_chunk(log, scanned, since, log_end, index);
     for chunk in recent {
         for block in
             chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::StateChanges)
@@ -154,19 +155,23 @@ fn lacks_flushed_blocks<S: Storage>(
 }
 
 /// Whether one of the node's blocks may be missing in a chunk before generation `since` that has no index on disk. Only
-/// the next chunk tells how many there were, and it also counts those of a torn write.
+/// the next chunk, or the slot that has ended this one, tells how many there were.
 fn may_have_hole_in_older_chunk<S: Storage>(
     log: &Log<S>,
     scanned: &[ScannedChunk],
     since: LogGeneration,
+    log_end: Option<LogEnd>,
     index: usize,
 ) -> bool {
     let find = |generation| scanned.iter().find(|chunk| chunk.generation == generation);
     let unindexed = log.chunks().into_iter().filter(|chunk| chunk.generation < since && !chunk.is_sealed());
     unindexed.filter_map(|chunk| find(chunk.generation)).any(|chunk| {
         let next = find(chunk.generation.next());
-        let flushed = next.and_then(|next| next.scan.previous_chunk_block_counts(&next.bytes));
-        flushed.is_none_or(|counts| chunk.scan.has_corruption(log.nodes()[index], index, counts[index]))
+        let by_next = next.and_then(|next| next.scan.previous_chunk_block_counts(&next.bytes));
+        let by_slot = log_end.filter(|end| end.generation == chunk.generation).map(|end| end.blocks_per_node);
+        by_next
+            .or(by_slot)
+            .is_none_or(|counts| chunk.scan.has_corruption(log.nodes()[index], index, counts[index]))
     })
 }
 

@@ -93,9 +93,9 @@ impl<S: Storage> Log<S> {
         file_number: u32,
     ) -> Result<(u32, Option<(Chunk, Option<ScannedChunk>)>), LogError> {
         let generation = self.read_generation(file_number).await?;
-        // An older index is left from the file's previous use. A newer one shows that the chunk's start is damaged.
-        let is_current = |(footer, _): &(Footer, SealedIndex)| Some(footer.generation) >= generation;
-        if let Some((footer, index)) = self.read_sealed_index(file_number).await?.filter(is_current) {
+        if let Some((footer, index)) = self.read_sealed_index(file_number).await?
+            && self.is_footer_current(file_number, &footer, generation).await?
+        {
             let chunk = chunk_from_footer(footer.generation, file_number, &footer, ChunkIndex::Sealed(index));
             return Ok((file_number, Some((chunk, None))));
         }
@@ -104,6 +104,21 @@ impl<S: Storage> Log<S> {
         let index = ChunkIndex::Open(self.index_from_scan(&bytes, &scan));
         let chunk = self.chunk_from_scan(generation, file_number, &scan, index);
         Ok((file_number, Some((chunk, Some(ScannedChunk { generation, bytes, scan })))))
+    }
+
+    /// Whether a footer describes the file's contents, whose start gives `generation`. An older footer is left from the
+    /// file's previous use. A newer one means that either the start is damaged, or the footer was meant for another file.
+    async fn is_footer_current(
+        &self,
+        file_number: u32,
+        footer: &Footer,
+        generation: Option<LogGeneration>,
+    ) -> Result<bool, LogError> {
+        if Some(footer.generation) <= generation {
+            return Ok(Some(footer.generation) == generation);
+        }
+        let (_, scan) = self.scan_chunk(file_number, footer.generation, footer.data_end as usize).await?;
+        Ok(!scan.blocks.is_empty())
     }
 
     fn without_chunks(storage: Rc<S>, config: LogConfig) -> Self {

@@ -53,7 +53,7 @@ pub struct LogEnd {
     pub generation: LogGeneration,
     /// Whether that generation may get more blocks. A start normally ends it.
     pub is_writable: bool,
-    /// How many blocks each node has flushed in that generation, if it is writable.
+    /// How many blocks each node has flushed in that generation.
     pub blocks_per_node: [u32; MAX_NODES_PER_LOG],
 }
 

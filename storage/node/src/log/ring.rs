@@ -177,10 +177,13 @@ impl<S: Storage> Log<S> {
     /// Returns the log's durable end. No write may be in progress.
     pub fn end(&self) -> LogEnd {
         let ring = self.ring.borrow();
+        let ended =
+            ring.chunks.back().filter(|chunk| !ring.is_writable && chunk.generation == ring.next_generation);
         LogEnd {
             generation: ring.next_generation,
             is_writable: ring.is_writable,
-            blocks_per_node: ring.cursor.flushed_blocks_per_node,
+            blocks_per_node: ended
+                .map_or(ring.cursor.flushed_blocks_per_node, |chunk| chunk.blocks_per_node.get()),
         }
     }
 

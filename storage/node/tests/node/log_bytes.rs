@@ -220,6 +220,23 @@ fn a_sealed_chunk_with_a_blank_start_keeps_its_index() {
 }
 
 #[test]
+fn the_index_of_a_newer_chunk_does_not_replace_a_chunks_own() {
+    let (storage, footer) = storage_with_sealed_chunks();
+    let (newer, at) = (storage.durable_contents(&chunk_file(1)).expect("it exists"), footer.data_end);
+    storage.damage(&chunk_file(0), at.into(), &newer[at as usize..]);
+    assert_eq!(readable_lsns(&reopen(&storage).0, 0), lsns_upto(1500));
+}
+
+/// Without these counts in its slot, a start soon after another would have to link all records again.
+#[test]
+fn a_reopened_log_knows_the_block_counts_of_its_last_chunk() {
+    let storage = CrashSimStorage::new();
+    let log = create(&storage);
+    fill(&log, 1, 10);
+    assert_eq!(reopen(&storage).0.end().blocks_per_node, log.end().blocks_per_node);
+}
+
+#[test]
 fn an_index_block_in_the_place_of_another_is_rebuilt() {
     let (storage, footer) = storage_with_sealed_chunks();
     assert!(footer.index_block_count > 1);
