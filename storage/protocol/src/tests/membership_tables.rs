@@ -180,8 +180,8 @@ fn a_move_is_reverted_or_postponed_while_two_other_nodes_are_down() {
         (2400, &[3], moving),
         (2600, &[3, 6], moving),
         (3100, &[3, 6], original),
-        (9000, &[3, 6], original),
         (9100, &[], original),
+        (43_000, &[], original),
         (43_100, &[], moving),
     ] {
         assert_eq!(cluster.tick_and_list_nodes(now_ms, away), nodes, "at {now_ms}");
