@@ -76,10 +76,17 @@ pub(crate) fn start(
 }
 
 /// Exits the process if a storage node's write or flush has failed. After such a failure, only reopening the node's
-/// files can determine which data is durable.
+/// files can determine which data is durable. If a restart repairs the failure, the main thread does that.
 fn exit_on_failure(result: &Result<(), ShardError>) {
-    if let Err(error) = result {
-        tracing::error!("storage failed, stopping: {error}");
-        std::process::exit(1);
+    match result {
+        Ok(()) => {}
+        Err(error) if error.is_repaired_by_restart() => {
+            tracing::warn!("starting again to repair the log: {error}");
+            crate::signals::request_stop();
+        }
+        Err(error) => {
+            tracing::error!("storage failed, stopping: {error}");
+            std::process::exit(1);
+        }
     }
 }

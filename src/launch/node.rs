@@ -93,7 +93,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     tracing::info!(node = id, %zone, listen = %listen_address, is_new, shards = executor_count, reader = bulk_reader_description, %device, "storage node is ready");
     let is_upgraded = upgrade::nodes::watch_upgrade_requests(metadata.clone(), id)?;
     signals::block_until_stop_signal(options.is_supervised);
-    upgrade::nodes::with_heartbeat(metadata, id, || shards.stop()).context(format!("node {id}"))?;
+    match upgrade::nodes::with_heartbeat(metadata, id, || shards.stop()) {
+        Err(error) if error.is_repaired_by_restart() => return program::re_exec(),
+        stopped => stopped.context(format!("node {id}"))?,
+    }
     if is_upgraded.load(Ordering::SeqCst) { program::re_exec() } else { Ok(()) }
 }
 

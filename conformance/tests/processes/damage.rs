@@ -5,6 +5,7 @@ use redoubt_conformance::members::{cluster_status, member_pid, protection_groups
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{PageDevice, Storage, block_on};
+use redoubt_node::log::sealed::Footer;
 use redoubt_node::pages::damage::Structure;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
@@ -178,6 +179,50 @@ fn a_corrupt_block_of_the_newest_chunk_is_fetched_again_after_a_restart() {
     let sum = server.try_psql(&format!("SET statement_timeout = '60s'; {SUM_SQL}"));
     others.iter().for_each(|node| send_signal(&dir, node, "-CONT"));
     assert_eq!(sum.as_deref(), Ok("300"));
+}
+
+#[test]
+fn a_node_restarts_to_repair_a_chunk_with_damage_in_its_index_and_its_records() {
+    const LOAD_SQL: &str = "INSERT INTO t SELECT 'row of t' || string_agg(gen_random_uuid()::text, '')
+        FROM generate_series(1, 50) g, generate_series(1, 2000) h GROUP BY h";
+    let dir = scratch_dir("lost-index").join("data");
+    let server = start_with(&dir, &["-crestart_after_crash=off"]);
+    server.psql("CREATE TABLE t (v text)");
+    let sealed_chunk = || {
+        let paths =
+            fs::read_dir(dir.join("node-1/data/log")).expect("a folder").flatten().map(|file| file.path());
+        let footer_of = |path: PathBuf| {
+            let bytes = fs::read(&path).ok()?;
+            Some((Footer::decode(&bytes[bytes.len().checked_sub(512)?..], bytes.len())?, path))
+        };
+        paths.filter_map(footer_of).max_by_key(|(footer, _)| footer.generation)
+    };
+    let mut row_count = 0;
+    let mut load = || {
+        server.psql(LOAD_SQL);
+        row_count += 2000;
+    };
+    // A chunk may be coalesced before it is damaged.
+    let mut damaged_generation = None;
+    while !Server::read_log(&dir).contains("starting again to repair the log") {
+        load();
+        let Some((footer, path)) = sealed_chunk() else { continue };
+        assert!(footer.generation.get() < 20, "the damage is never found");
+        if damaged_generation.replace(footer.generation) != Some(footer.generation) {
+            let file = fs::File::options().write(true).open(path).expect("the file");
+            let places = [footer.data_end / 2, footer.index_offset_bytes];
+            places.iter().for_each(|at| file.write_all_at(&[0x77; 4096], (*at).into()).expect("written"));
+        }
+    }
+    load();
+    wait_for_status(&dir, "the repair", |status| {
+        node_counter(status, 1, "damage_repaired") >= Some(1) && status["writer"]["copies_missing"] == 0
+    });
+    let others = ["node-3", "node-5"];
+    others.iter().for_each(|node| send_signal(&dir, node, "-STOP"));
+    let count = server.try_psql(COUNT_SQL);
+    others.iter().for_each(|node| send_signal(&dir, node, "-CONT"));
+    assert_eq!(count, Ok(row_count.to_string()));
 }
 
 #[test]

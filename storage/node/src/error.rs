@@ -32,6 +32,13 @@ pub enum ShardError {
     Unusable(String),
 }
 
+impl ShardError {
+    /// Whether the shard has stopped only because of damage that its next start repairs.
+    pub fn is_repaired_by_restart(&self) -> bool {
+        matches!(self, Self::Log(LogError::IndexLost(_)))
+    }
+}
+
 impl From<StateError> for ShardError {
     fn from(error: StateError) -> Self {
         Self::Unusable(error.to_string())

@@ -63,6 +63,7 @@ use redoubt_protocol::{CatchUp, NodeId, SegmentCore, SegmentId, SenderId};
 
 use crate::error::ShardError;
 use crate::inbox::{OutboundTransport, ShardCounters, ShardHandle};
+use crate::log::error::LogError;
 use crate::log::ring::Log;
 use crate::pages::store::{PageStore, StoreOptions};
 use crate::signal::Signal;
@@ -227,7 +228,12 @@ impl<S: Storage> Shard<S> {
             self.outbound_transport.after_poll(context);
             polled
         };
-        poll_fn(turn).await.map(|_| ())
+        let outcome = poll_fn(turn).await.map(|_| ());
+        // Only a start can turn the missing records into a gap.
+        if let Err(ShardError::Log(LogError::IndexLost(file_number))) = &outcome {
+            self.log.erase_footer(*file_number).await?;
+        }
+        outcome
     }
 
     /// Returns the shard's storage nodes that use the same page store as the node with index `slot`, including that

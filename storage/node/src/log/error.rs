@@ -2,6 +2,8 @@
 
 use std::io;
 
+use super::ring::chunk_name;
+
 /// An error from a log operation.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
@@ -22,6 +24,9 @@ pub enum LogError {
     /// One copy of a block is corrupt.
     #[error("a block of the log is damaged")]
     Corrupt,
+    /// The index in this chunk file cannot be rebuilt, because some of its records are corrupt too.
+    #[error("{} has damage both in its index and in its records", chunk_name(*.0))]
+    IndexLost(u32),
     /// Reading from the device failed.
     #[error("reading the log failed: {0}")]
     ReadFailed(io::Error),

@@ -18,7 +18,7 @@ use super::compression::decompress_payload;
 use super::entry::IndexEntry;
 use super::error::LogError;
 use super::position::{LogGeneration, LogId};
-use super::ring::{CONCURRENT_CHUNK_READS, Chunk, ChunkIndex, INDEX_COPY_STEP_BYTES, Log, chunk_name};
+use super::ring::{CONCURRENT_CHUNK_READS, Chunk, ChunkIndex, INDEX_COPY_STEP_BYTES, Log};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
 use crate::time_slice::{radix_sort, sort_by_key, yield_if_time_slice_used};
 
@@ -169,9 +169,7 @@ impl<S: Storage> Log<S> {
             self.scan_chunk(chunk.file_number, chunk.generation, chunk.data_end.get()).await?;
         let mut nodes = self.config.nodes.iter().zip(chunk.blocks_per_node.get()).enumerate();
         if nodes.any(|(slot, (node, count))| scan.lacks_sealed_blocks(*node, slot, count)) {
-            let reason =
-                format!("{} has damage both in its index and in its records", chunk_name(chunk.file_number));
-            return Err(LogError::ReadFailed(std::io::Error::other(reason)));
+            return Err(LogError::IndexLost(chunk.file_number));
         }
         Ok(Rc::new(self.index_from_scan(&bytes, &scan).sorted_entries()))
     }

@@ -278,6 +278,16 @@ impl<S: Storage> Log<S> {
         Ok((bytes, scan))
     }
 
+    /// Erases the footer of a sealed chunk's file, so that the next start scans the chunk.
+    ///
+    /// # Errors
+    /// When the device fails.
+    pub async fn erase_footer(&self, file_number: u32) -> Result<(), LogError> {
+        let device = Rc::clone(&self.ring.borrow().devices[&file_number]);
+        let at = (self.config.chunk_bytes - IO_ALIGNMENT) as u64;
+        device.write_at_and_flush(at, IoBuf::zeroed(IO_ALIGNMENT)).await.map_err(LogError::WriteFailed)
+    }
+
     /// Scans a chunk that already has an index, to find the blocks that hold something other than records.
     ///
     /// # Errors
@@ -294,7 +304,11 @@ impl<S: Storage> Log<S> {
     /// # Errors
     /// When the device fails.
     pub async fn rescan_above_lsn(&self, chunk: &Rc<Chunk>, lsn: Lsn) -> Result<ScannedChunk, LogError> {
-        let (entries, end) = (self.index_entries(chunk).await?, chunk.data_end.get());
+        let entries = match self.index_entries(chunk).await {
+            Err(LogError::IndexLost(_)) => return self.rescan(chunk).await,
+            entries => entries?,
+        };
+        let end = chunk.data_end.get();
         let above = entries.iter().filter(|entry| entry.lsn > lsn);
         let from = above.map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
         let from = from - from % IO_ALIGNMENT;

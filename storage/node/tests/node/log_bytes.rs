@@ -257,7 +257,7 @@ fn an_index_is_not_rebuilt_without_the_records_of_corrupt_blocks() {
         storage.damage(&chunk_file(0), footer.index_offset_bytes.into(), &[0x5a; 8]);
         let (log, _) = reopen(&storage);
         let entries = expect_ready(log.index_entries(&log.chunks()[0]));
-        assert!(matches!(entries, Err(LogError::ReadFailed(_))), "at {at}");
+        assert!(matches!(entries, Err(LogError::IndexLost(0))), "at {at}");
     }
 }
 
