@@ -5,6 +5,7 @@ use redoubt_conformance::members::{cluster_status, member_pid, protection_groups
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{PageDevice, Storage, block_on};
+use redoubt_node::log::block::BlockHeader;
 use redoubt_node::log::sealed::Footer;
 use redoubt_node::pages::damage::Structure;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
@@ -177,6 +178,39 @@ fn a_corrupt_block_of_the_newest_chunk_is_fetched_again_after_a_restart() {
     let others = [2, 3, 4, 5, 6].map(|node| format!("node-{node}"));
     others.iter().for_each(|node| send_signal(&dir, node, "-STOP"));
     let sum = server.try_psql(&format!("SET statement_timeout = '60s'; {SUM_SQL}"));
+    others.iter().for_each(|node| send_signal(&dir, node, "-CONT"));
+    assert_eq!(sum.as_deref(), Ok("300"));
+}
+
+#[test]
+fn the_records_of_a_deleted_chunk_are_fetched_again() {
+    let dir = scratch_dir("deleted-chunk").join("data");
+    let mut server = start(&dir);
+    server.psql(
+        "CREATE TABLE t WITH (fillfactor = 10, autovacuum_enabled = off) AS
+        SELECT id, 0 n, repeat('x', 900) FROM generate_series(1, 300) id",
+    );
+    // A start begins a new chunk. No later record shows that an update in the one before is missing.
+    for sql in ["UPDATE t SET n = 1", "CREATE TABLE later ()"] {
+        assert_eq!(server.stop(), Some(0));
+        server = start(&dir);
+        server.psql(sql);
+    }
+    assert_eq!(server.stop(), Some(0));
+    let chunks = fs::read_dir(dir.join("node-1/data/log")).expect("a folder").flatten();
+    let generation_of =
+        |path: PathBuf| Some((BlockHeader::decode(&fs::read(&path).ok()?).ok()?.0.generation, path));
+    let by_generation = BTreeSet::from_iter(chunks.filter_map(|chunk| generation_of(chunk.path())));
+    fs::remove_file(&by_generation.iter().nth_back(1).expect("two chunks").1).expect("removed");
+
+    let server = start(&dir);
+    server.psql("DROP TABLE later");
+    wait_for_status(&dir, "the repair", |status| {
+        node_counter(status, 1, "damage_repaired") >= Some(1) && status["writer"]["copies_missing"] == 0
+    });
+    let others = [2, 3, 4, 5, 6].map(|node| format!("node-{node}"));
+    others.iter().for_each(|node| send_signal(&dir, node, "-STOP"));
+    let sum = server.try_psql("SET statement_timeout = '60s'; SELECT sum(n) FROM t");
     others.iter().for_each(|node| send_signal(&dir, node, "-CONT"));
     assert_eq!(sum.as_deref(), Ok("300"));
 }

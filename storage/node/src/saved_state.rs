@@ -23,6 +23,8 @@ pub(crate) struct SavedState<S: Storage> {
     pub(crate) slots: Slots<S::Log>,
     /// Whether a slot write may be lost, so that the nodes' states may be outdated.
     pub(crate) is_slot_lost: bool,
+    /// Whether the log lacks a chunk that the slot lists.
+    pub(crate) is_chunk_lost: bool,
 }
 
 /// A node's state, as far as it could be recovered.
@@ -30,7 +32,7 @@ pub(crate) struct RecoveredNode {
     pub(crate) state: NodeState,
     /// Whether some of the node's flushed data is unreadable.
     pub(crate) has_corruption: bool,
-    /// Whether a block may be missing from an index that this start has built by a scan. No read would notice that.
+    /// Whether a block may be missing from the log's indexes. No read would notice that.
     pub(crate) may_lack_blocks: bool,
     /// Whether a slot or a chunk has the node's complete state. Otherwise the node holds no segments.
     pub(crate) is_found: bool,
@@ -56,9 +58,13 @@ impl<S: Storage> SavedState<S> {
         let logged_sequence = nodes.iter().map(|node| node.state.slot_sequence).max().unwrap_or(0);
         let is_outdated = |slot: &Slot| slot.sequence < logged_sequence || slot.unrepaired.promises;
         let is_slot_lost = has_slots && newest.as_ref().is_none_or(is_outdated);
+        let is_chunk_lost =
+            !is_slot_lost && newest.as_ref().is_some_and(|slot| lacks_listed_chunk(log, slot));
         let mut corrupt_nodes = newest.as_ref().map_or(0, |slot| slot.unrepaired.corrupt_nodes);
         for (index, node) in nodes.iter_mut().enumerate() {
-            node.has_corruption |= is_slot_lost || corrupt_nodes & 1 << index != 0;
+            node.has_corruption |= is_slot_lost || is_chunk_lost || corrupt_nodes & 1 << index != 0;
+            // Without the latest slot, any chunk may be missing.
+            node.may_lack_blocks |= is_slot_lost || is_chunk_lost;
             corrupt_nodes |= u8::from(node.has_corruption) << index;
         }
         // Up to release 0.6.0 the promises were in the log. Nodes that share a log get them from each other.
@@ -70,8 +76,15 @@ impl<S: Storage> SavedState<S> {
         if let Some(slot) = newest {
             log.continue_after(slot.log_end.generation);
         }
-        Ok(Self { nodes, checkpoint, slots, is_slot_lost })
+        Ok(Self { nodes, checkpoint, slots, is_slot_lost, is_chunk_lost })
     }
+}
+
+/// Whether a chunk's file has been removed, blanked or reverted to an older generation since the slot was written.
+fn lacks_listed_chunk<S: Storage>(log: &Log<S>, slot: &Slot) -> bool {
+    let chunks = log.chunks();
+    let mut listed = slot.nodes.iter().flat_map(|node| &node.needed_generations);
+    listed.any(|generation| chunks.binary_search_by_key(generation, |chunk| chunk.generation).is_err())
 }
 
 /// Recovers the state of the node with this index in the shard, and checks the blocks that it has logged since.

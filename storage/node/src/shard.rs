@@ -20,6 +20,7 @@ mod hot_pages;
 mod listing;
 mod lost_stores;
 mod materialise;
+mod out_of_order;
 mod outgoing;
 mod pacing;
 mod page_updates;

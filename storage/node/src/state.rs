@@ -10,12 +10,14 @@ use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{ControlState, SegmentId, SegmentStartLsns, TruncatedRange, TruncationHistory};
 
 use crate::log::bytes::{u32_at, u64_at};
+use crate::log::position::LogGeneration;
 
 const HISTORY_TAG: u8 = 1;
 const SEGMENT_TAG: u8 = 2;
 const PAGE_STORE_TAG: u8 = 3;
 const CHECKPOINT_TAG: u8 = 4;
 const SLOT_SEQUENCE_TAG: u8 = 5;
+const GENERATIONS_TAG: u8 = 6;
 /// The size of the header of an entry in a storage node's saved state: the entry's tag and length.
 const ITEM_HEADER_BYTES: usize = 5;
 /// The size of the fields that precede the control state in a segment item.
@@ -54,6 +56,8 @@ pub struct NodeState {
     pub checkpoint_number: u64,
     /// The number of the last slot write that is known to have been durable.
     pub slot_sequence: u64,
+    /// The chunks that the shard's log must have. Only the first node's state in a slot lists them.
+    pub(crate) needed_generations: Vec<LogGeneration>,
     pub(crate) histories: BTreeMap<VolumeEpoch, Arc<TruncationHistory>>,
 }
 
@@ -112,6 +116,12 @@ pub fn put_slot_sequence_item(out: &mut Vec<u8>, sequence: u64) {
     put_tagged_item(out, SLOT_SEQUENCE_TAG, &sequence.to_le_bytes());
 }
 
+/// Appends the item that lists the chunks that the log must have.
+pub(crate) fn put_generations_item(out: &mut Vec<u8>, generations: &[LogGeneration]) {
+    let item = Vec::from_iter(generations.iter().flat_map(|generation| generation.get().to_le_bytes()));
+    put_tagged_item(out, GENERATIONS_TAG, &item);
+}
+
 /// Whether `items` are just one item of [`put_slot_sequence_item`].
 pub fn is_slot_sequence_item(items: &[u8]) -> bool {
     items.len() == ITEM_HEADER_BYTES + size_of::<u64>() && items[0] == SLOT_SEQUENCE_TAG
@@ -168,6 +178,10 @@ impl NodeState {
                 CHECKPOINT_TAG if item.len() == 8 => self.checkpoint_number = u64_at(item, 0),
                 SLOT_SEQUENCE_TAG if item.len() == 8 => {
                     self.slot_sequence = self.slot_sequence.max(u64_at(item, 0))
+                }
+                GENERATIONS_TAG if let (numbers, []) = item.as_chunks() => {
+                    let numbers = numbers.iter().copied().map(u64::from_le_bytes);
+                    self.needed_generations = numbers.map(LogGeneration::new).collect();
                 }
                 _ => return Err(StateError("an unknown item")),
             }

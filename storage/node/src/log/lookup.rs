@@ -157,8 +157,8 @@ impl<S: Storage> Log<S> {
         let (device, log_id, generation) = (self.device(chunk), self.config.log_id, chunk.generation);
         let read = async move {
             let bytes = device.read_at(at as u64, INDEX_BLOCK_BYTES).await.ok()?;
-            let entries = Vec::from_iter(read_index_block(log_id, generation, &bytes)?);
-            // The checksum does not cover the block's place in the index.
+            let entries = Vec::from_iter(read_index_block(log_id, generation, block, &bytes)?);
+            // The blocks of release 0.6.0 and earlier have no number.
             (entries.first()?.page == first_page).then_some(entries)
         };
         if let Some(entries) = self.index_cache.get((generation, at), read).await {
@@ -353,6 +353,14 @@ impl Chunk {
         match &*self.index.borrow() {
             ChunkIndex::Open(index) => index.lsn_ranges().get(&pg).copied(),
             ChunkIndex::Sealed(index) => index.lsn_ranges().get(&pg).copied(),
+        }
+    }
+
+    /// Whether any record has been written to the chunk.
+    pub(super) fn has_records(&self) -> bool {
+        match &*self.index.borrow() {
+            ChunkIndex::Open(index) => !index.lsn_ranges().is_empty(),
+            ChunkIndex::Sealed(index) => !index.lsn_ranges().is_empty(),
         }
     }
 

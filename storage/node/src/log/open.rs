@@ -173,11 +173,10 @@ impl<S: Storage> Log<S> {
     /// Returns the generation number under which a chunk file was last used, or `None` if it was never used. Reads only
     /// its start if possible.
     async fn read_generation(&self, file_number: u32) -> Result<Option<LogGeneration>, LogError> {
-        let head_bytes = CHUNK_HEAD_BYTES;
-        let mut head = self.read(file_number, 0, head_bytes).await?.0;
+        let mut head = self.read(file_number, 0, CHUNK_HEAD_BYTES).await?.0;
         // A node with segments of many protection groups starts a generation with a larger block.
         if let Some(bytes) = declared_block_bytes(&head)
-            && (head_bytes + 1..=self.config.chunk_bytes).contains(&bytes)
+            && (CHUNK_HEAD_BYTES + 1..=self.config.chunk_bytes).contains(&bytes)
         {
             head = self.read(file_number, 0, bytes).await?.0;
         }
@@ -196,7 +195,12 @@ impl<S: Storage> Log<S> {
         // there is no trace of it, the rest of the chunk is unused too.
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
         if is_blank(&head)
-            && is_blank(&self.read(file_number, head_bytes, BLANK_CHUNK_CHECK_BYTES - head_bytes).await?.0)
+            && is_blank(
+                &self
+                    .read(file_number, CHUNK_HEAD_BYTES, BLANK_CHUNK_CHECK_BYTES - CHUNK_HEAD_BYTES)
+                    .await?
+                    .0,
+            )
         {
             return Ok(None);
         }
@@ -352,6 +356,7 @@ impl<S: Storage> Log<S> {
             data_end: Cell::new(scan.end_offset),
             blocks_per_node: Cell::new(node_blocks),
             is_seal_started: Cell::new(false),
+            is_retiring: Cell::new(false),
         }
     }
 
@@ -426,6 +431,7 @@ fn chunk_from_footer(
         data_end: Cell::new(footer.data_end as usize),
         blocks_per_node: Cell::new(footer.blocks_per_node),
         is_seal_started: Cell::new(true),
+        is_retiring: Cell::new(false),
     }
 }
 

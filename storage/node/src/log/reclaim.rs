@@ -7,7 +7,7 @@ use redoubt_page::{Lsn, PageId, PgId};
 
 use super::error::LogError;
 use super::position::LogGeneration;
-use super::ring::{ChunkIndex, Log, chunk_name};
+use super::ring::{Chunk, ChunkIndex, Log, chunk_name};
 
 impl<S: Storage> Log<S> {
     /// Returns the page-discarding records that were appended since the last call. It misses those in log chunks whose
@@ -20,6 +20,24 @@ impl<S: Storage> Log<S> {
             }
         }
         discards
+    }
+
+    /// Returns the generations without which a start would lack records: the chunks that have some or may get some.
+    pub fn needed_generations(&self) -> Vec<LogGeneration> {
+        let ring = self.ring.borrow();
+        let is_needed = |chunk: &&Rc<Chunk>| {
+            let is_writable = ring.is_writable && chunk.generation == ring.next_generation;
+            !chunk.is_retiring.get() && (is_writable || chunk.has_records())
+        };
+        ring.chunks.iter().filter(is_needed).map(|chunk| chunk.generation).collect()
+    }
+
+    /// Leaves a chunk out of [`Self::needed_generations`]. A slot must be written between this and [`Self::retire`].
+    pub fn begin_retiring(&self, generation: LogGeneration) {
+        let ring = self.ring.borrow();
+        if let Ok(at) = ring.chunks.binary_search_by_key(&generation, |chunk| chunk.generation) {
+            ring.chunks[at].is_retiring.set(true);
+        }
     }
 
     /// Takes a full chunk out of the log, so that no later read finds it. The caller guarantees that durable page

@@ -96,6 +96,8 @@ pub struct Chunk {
     pub(super) data_end: Cell<usize>,
     pub(super) blocks_per_node: Cell<[u32; MAX_NODES_PER_LOG]>,
     pub(super) is_seal_started: Cell<bool>,
+    /// Whether the chunk is about to be retired, so that the slots no longer list it.
+    pub(super) is_retiring: Cell<bool>,
 }
 
 /// A log chunk's index of records. It is in memory while the chunk fills, and on disk afterwards.
@@ -392,6 +394,7 @@ impl<S: Storage> Log<S> {
                 data_end: Cell::new(0),
                 blocks_per_node: Cell::default(),
                 is_seal_started: Cell::new(false),
+                is_retiring: Cell::new(false),
             }));
             ring.is_writable = true;
             let WriteCursor { average_write_bytes, appended_bytes, .. } = ring.cursor;

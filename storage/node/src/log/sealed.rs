@@ -16,7 +16,7 @@ use crate::time_slice::yield_if_time_slice_used;
 
 /// The size of an index block, which is what one lookup reads.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
-/// The number of entries that fit in one block of a log chunk's index, after the block's checksum, count and padding.
+/// The number of entries that fit in one block of a log chunk's index, after the block's header.
 const ENTRIES_PER_INDEX_BLOCK: usize = (INDEX_BLOCK_BYTES - 32) / ENTRY_BYTES;
 /// The number of Bloom filter bits per page, subject to `FILTER_MAX_BYTES`.
 const FILTER_BITS_PER_PAGE: usize = 10;
@@ -144,6 +144,7 @@ fn push_index_block(bytes: &mut Vec<u8>, entries: &[IndexEntry], footer: &Footer
     bytes.resize(start + INDEX_BLOCK_BYTES, 0);
     let block = &mut bytes[start..];
     block[4..8].copy_from_slice(&(entries.len() as u32).to_le_bytes());
+    block[8..12].copy_from_slice(&((start / INDEX_BLOCK_BYTES + 1) as u32).to_le_bytes());
     for (at, entry) in entries.iter().enumerate() {
         let at = 32 + at * ENTRY_BYTES;
         block[at..at + ENTRY_BYTES].copy_from_slice(&entry.encode());
@@ -152,13 +153,18 @@ fn push_index_block(bytes: &mut Vec<u8>, entries: &[IndexEntry], footer: &Footer
     block[0..4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Decodes the entries of an index block. Returns `None` if it is damaged or from another log or generation.
+/// Decodes the entries of the index block at position `at` in the index. Returns `None` if it is damaged, or from
+/// another log, generation or position.
 pub fn read_index_block(
     log_id: LogId,
     generation: LogGeneration,
+    at: usize,
     block: &[u8],
 ) -> Option<impl Iterator<Item = IndexEntry>> {
     if block.len() != INDEX_BLOCK_BYTES || checksum(log_id, generation, &block[4..]) != u32_at(block, 0) {
+        return None;
+    }
+    if ![0, at + 1].contains(&(u32_at(block, 8) as usize)) {
         return None;
     }
     let count = (u32_at(block, 4) as usize).min(ENTRIES_PER_INDEX_BLOCK);

@@ -86,7 +86,7 @@ pub(super) struct CoalesceState {
     has_yielded: Cell<bool>,
     /// Whether the shard rejects records that arrive after a gap in their segment's log. Set when such records had to
     /// be dropped for lack of space.
-    is_rejecting_out_of_order: Cell<bool>,
+    pub(super) is_rejecting_out_of_order: Cell<bool>,
     /// The budget for coalescing on an idle shard: the periodic tick after which it last ran, and how many more page
     /// images it may write before the next tick.
     idle_tick_and_image_budget: Cell<(u64, usize)>,
@@ -246,8 +246,8 @@ impl<S: Storage> Shard<S> {
         let mut obsolete = self.log.full_chunks();
         obsolete.pop();
         obsolete.retain(|chunk| self.is_fully_coalesced(chunk));
-        if !obsolete.is_empty() && self.prepare_to_retire_chunks().await {
-            obsolete.iter().for_each(|chunk| self.log.retire(chunk.generation));
+        if !obsolete.is_empty() {
+            self.retire_chunks(&Vec::from_iter(obsolete.iter().map(|chunk| chunk.generation))).await;
         }
     }
 
@@ -270,20 +270,12 @@ impl<S: Storage> Shard<S> {
     /// Coalesces all records in the oldest full chunk, and retires it. Returns false if that is not possible yet.
     pub(super) async fn coalesce_oldest_chunk(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
-        let ranges = chunk.lsn_ranges();
-        let mut limits = self.coalescible_lsns_by_group(&ranges, OutOfOrderRecords::Retained);
+        let mut limits = self.coalescible_lsns_by_group(&chunk.lsn_ranges(), OutOfOrderRecords::Retained);
         if limits.is_err() {
             self.set_held_chunks_aside();
-        }
-        // Closing the gap needs space too, for records or for a peer's pages.
-        let is_disk_full = || self.is_log_full() || self.disk_space.is_store_full();
-        if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && is_disk_full() {
-            self.drop_out_of_order_records();
-            let is_finished = Some(chunk.generation) < self.writes.partial_batch_generation();
-            limits = self.coalescible_lsns_by_group(
-                &ranges,
-                if is_finished { OutOfOrderRecords::Dropped } else { OutOfOrderRecords::Retained },
-            );
+            if self.is_log_full() || self.disk_space.is_store_full() {
+                limits = self.coalescible_lsns_on_full_disk(&chunk).await?;
+            }
         }
         let mut limits = match limits {
             Ok(limits) => limits,
@@ -313,11 +305,11 @@ impl<S: Storage> Shard<S> {
         }
         let most_images = if let CoalesceReason::Opportunistic(most) = reason { most } else { usize::MAX };
         let generation = chunk.generation;
-        if !self.coalesce_groups(chunk, &limits, most_images).await? || !self.prepare_to_retire_chunks().await
+        if !self.coalesce_groups(chunk, &limits, most_images).await?
+            || !self.retire_chunks(&[generation]).await
         {
             return Ok(false);
         }
-        self.log.retire(generation);
         self.recycle_retired_chunks();
         Ok(true)
     }
@@ -375,18 +367,6 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Drops the records that arrived after a gap in their segment's log. They keep the log full, so the missing
-    /// records cannot be written.
-    fn drop_out_of_order_records(&self) {
-        let mut any = false;
-        for node in &self.nodes {
-            node.segments.borrow_mut().values_mut().for_each(|core| any |= core.drop_records_above_gap());
-        }
-        self.coalesce_state
-            .is_rejecting_out_of_order
-            .set(self.coalesce_state.is_rejecting_out_of_order.get() || any);
-    }
-
     /// Makes the segments that are behind their neighbours' images forget the records above their gaps. Those records
     /// leave the log without having reached these segments' pages.
     fn forget_records_of_segments_behind_images<'a>(&self, groups: impl Iterator<Item = &'a PgId>) {
@@ -397,18 +377,6 @@ impl<S: Storage> Shard<S> {
                     core.forget_records_above_gap();
                 }
             });
-        }
-    }
-
-    /// Resumes accepting records that leave a gap in a segment's log, once half of the shard's log is free.
-    fn resume_out_of_order_records(&self) {
-        if self.coalesce_state.is_rejecting_out_of_order.get()
-            && self.log.available_chunk_count() >= self.log.full_chunks().len()
-        {
-            self.coalesce_state.is_rejecting_out_of_order.set(false);
-            for node in &self.nodes {
-                node.segments.borrow_mut().values_mut().for_each(SegmentCore::allow_gaps);
-            }
         }
     }
 

@@ -5,7 +5,6 @@ use std::rc::Rc;
 use redoubt_io::Storage;
 use redoubt_protocol::{NodeId, SegmentCore};
 
-use super::pending::SlotWrite;
 use super::read_loop::ReadState;
 use super::{Node, RESERVED_CHUNKS, Shard, ShardOptions};
 use crate::error::ShardError;
@@ -158,7 +157,6 @@ impl<S: Storage> Shard<S> {
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
         shard.slots.ensure_file(&*shard.storage).await?;
-        shard.write_slot(&SlotWrite::default()).await?;
         shard.start_new_log_chunk().await?;
         if !shard.log.ensure_free_chunks(RESERVED_CHUNKS).await? {
             return Err(LogError::Full.into());

@@ -23,13 +23,15 @@ use crate::saved_state::{RecoveredNode, SavedState};
 use crate::slots::SLOTS_FILE_NAME;
 use crate::state::SegmentState;
 
-/// What the slots of a shard were found to be.
+/// What the slots of a shard were found to be, and whether the log agrees with them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SlotHealth {
     Intact,
     /// The shard was last used by release 0.6.0 or earlier, which keeps all state in the log.
     NotCreated,
     Lost,
+    /// The slots list a chunk that the log no longer has.
+    ChunkLost,
 }
 
 impl<S: Storage> Shard<S> {
@@ -45,8 +47,10 @@ impl<S: Storage> Shard<S> {
         outbound: Box<dyn OutboundTransport>,
     ) -> Result<Self, ShardError> {
         let (shard, slot_health) = Self::load(storage, options, handle, outbound, "pages/lost").await?;
-        if slot_health == SlotHealth::Lost {
-            shard.check_lost_slot_is_repairable()?;
+        match slot_health {
+            SlotHealth::Lost => shard.check_loss_is_repairable(&format!("its file \"{SLOTS_FILE_NAME}\""))?,
+            SlotHealth::ChunkLost => shard.check_loss_is_repairable("a file in its directory \"log\"")?,
+            SlotHealth::Intact | SlotHealth::NotCreated => {}
         }
         shard.check_unreplicated_segments()?;
         shard.create_slots_if_missing().await?;
@@ -84,7 +88,7 @@ impl<S: Storage> Shard<S> {
         let (identity, has_slots) =
             ShardIdentity::read_with_slots_flag(&*storage).await?.ok_or(ShardError::NotFound)?;
         let (log, mut scanned) = Log::open(Rc::clone(&storage), identity.log_config(&options)).await?;
-        let SavedState { nodes: mut memories, checkpoint, slots, is_slot_lost } =
+        let SavedState { nodes: mut memories, checkpoint, slots, is_slot_lost, is_chunk_lost } =
             SavedState::recover(&*storage, &log, &mut scanned, has_slots).await?;
         if !memories.iter().any(|memory| memory.is_found) {
             return Err(ShardError::Unusable("could not read the saved state of any node".into()));
@@ -111,6 +115,7 @@ impl<S: Storage> Shard<S> {
         scanned.iter().for_each(|chunk| shard.rewrite_damaged_blocks(chunk));
         let slot_health = match (has_slots, is_slot_lost) {
             (false, _) => SlotHealth::NotCreated,
+            (true, false) if is_chunk_lost => SlotHealth::ChunkLost,
             (true, false) => SlotHealth::Intact,
             (true, true) => SlotHealth::Lost,
         };
@@ -131,17 +136,13 @@ impl<S: Storage> Shard<S> {
         self.log.free_chunk_count() + reusable < RESERVED_CHUNKS
     }
 
-    /// Fails unless the shard has peers elsewhere, which know the promises that all its nodes may have lost.
-    fn check_lost_slot_is_repairable(&self) -> Result<(), ShardError> {
+    /// Fails unless the shard has peers elsewhere, which have what all its nodes have lost with `file`.
+    fn check_loss_is_repairable(&self, file: &str) -> Result<(), ShardError> {
+        let loss = format!("{file} is missing, damaged or out of date");
         if !self.outbound_transport.has_remote_peers() {
-            return Err(ShardError::Unusable(format!(
-                "its file \"{SLOTS_FILE_NAME}\" is missing, damaged or out of date; restore a backup, or salvage it"
-            )));
+            return Err(ShardError::Unusable(format!("{loss}; restore a backup, or salvage it")));
         }
-        tracing::warn!(
-            file = SLOTS_FILE_NAME,
-            "the latest state is lost; the segments are damaged until repaired"
-        );
+        tracing::warn!("the shard's segments are damaged until they are repaired: {loss}");
         Ok(())
     }
 

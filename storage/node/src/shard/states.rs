@@ -11,7 +11,7 @@ use super::Shard;
 use super::pending::SlotWrite;
 use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
-use crate::state::{NodeState, SegmentState, StateHeader, encode_state};
+use crate::state::{NodeState, SegmentState, StateHeader, encode_state, put_generations_item};
 
 /// The approximate size of one segment's state.
 const SEGMENT_STATE_BYTES: usize = 400;
@@ -32,7 +32,7 @@ struct EncodedStates {
 
 impl<S: Storage> Shard<S> {
     /// Starts a new log chunk, which begins with every node's state. If repeating the changed states in every chunk has
-    /// cost more than a new checkpoint would, writes the checkpoint first.
+    /// cost more than a new checkpoint would, writes the checkpoint first. A slot lists the chunk before it gets records.
     pub(super) async fn start_new_log_chunk(&self) -> Result<(), ShardError> {
         let saved_only = SlotWrite::default();
         let mut states = self.encode_states(&saved_only);
@@ -46,6 +46,7 @@ impl<S: Storage> Shard<S> {
         }
         self.log.begin_generation(&states.parts_by_node).await?;
         self.writes.logged_slot_sequence.set(self.slots.sequence());
+        self.write_slot(&saved_only).await?;
         self.coalesce_state.request_tail_segment_trim();
         let in_use = self.log.chunks().len() as u64;
         self.update_counters(|counters| counters.chunks_in_use = in_use);
@@ -58,15 +59,20 @@ impl<S: Storage> Shard<S> {
         let states = self.encode_states(changes);
         let is_short =
             states.segment_count <= self.segment_states_per_chunk() / FORCED_CHECKPOINT_CHUNK_DIVISOR;
-        if is_short && self.slots.write(self.log.end(), &states.parts_by_node).await? {
+        if is_short && self.try_write_slot(states).await? {
             return Ok(());
         }
         self.write_checkpoint(changes).await?;
-        let states = self.encode_states(changes);
-        match self.slots.write(self.log.end(), &states.parts_by_node).await? {
+        match self.try_write_slot(self.encode_states(changes)).await? {
             true => Ok(()),
             false => Err(ShardError::DiskFull),
         }
+    }
+
+    /// Writes these states and the list of the log's chunks to a slot, and returns whether they fit.
+    async fn try_write_slot(&self, mut states: EncodedStates) -> std::io::Result<bool> {
+        put_generations_item(&mut states.parts_by_node[0][0], &self.log.needed_generations());
+        self.slots.write(self.log.end(), &states.parts_by_node).await
     }
 
     /// Creates the slots' file if the shard has none. On a full disk, the file gets reserved space, or else the space of

@@ -4,6 +4,7 @@
 use redoubt_io::Storage;
 
 use super::{Node, Shard};
+use crate::log::position::LogGeneration;
 
 /// The commit required of a lost store once the log has dropped records without it. No store reaches this commit.
 const ABANDONED_SEQUENCE: u64 = u64::MAX;
@@ -39,19 +40,24 @@ impl<S: Storage> Shard<S> {
         self.writes.wait_for_store_commits().await;
     }
 
-    /// Saves what a restart must know before a chunk's records leave the log, and returns whether they may leave it.
+    /// Saves what a restart must know about these chunks, and then retires them. Returns whether that was possible.
     ///
-    /// That includes making the loss of any page store permanent. Otherwise a store that is readable again after a
+    /// That makes the loss of any page store permanent. Otherwise a store that is readable again after a
     /// restart would serve outdated pages.
-    pub(super) async fn prepare_to_retire_chunks(&self) -> bool {
+    pub(super) async fn retire_chunks(&self, generations: &[LogGeneration]) -> bool {
         // If every store is lost, the log has the only copy of its records, and a store may become readable again.
         if self.are_all_stores_lost() {
             return false;
         }
         let lost = self.nodes.iter().filter(|node| node.needs_rebuild.get());
         lost.for_each(|node| node.lost_store_sequence.set(ABANDONED_SEQUENCE));
+        generations.iter().for_each(|generation| self.log.begin_retiring(*generation));
         self.log_page_store_commit_numbers().await;
-        !self.is_closed.get()
+        if self.is_closed.get() {
+            return false;
+        }
+        generations.iter().for_each(|generation| self.log.retire(*generation));
+        true
     }
 
     /// Whether the log holds the shard's only copy of its records. A peer that lags may need any of them.

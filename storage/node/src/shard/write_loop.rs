@@ -379,7 +379,7 @@ impl<S: Storage> Shard<S> {
         let pending = &self.writes.pending_writes;
         let mut has_space = true;
         loop {
-            // The log goes first, so that commits do not wait for a slot.
+            // The log goes first, so that commits do not wait for this slot.
             while has_space && pending.borrow().has_log_writes() {
                 has_space = self.prepare_to_append().await? && self.append_pending(completed, next).await?;
             }
@@ -486,6 +486,7 @@ impl<S: Storage> Shard<S> {
         if !self.ensure_chunks_beyond_reserve(1).await? {
             return Ok(false);
         }
+        self.deliver_outgoing();
         self.start_new_log_chunk().await?;
         Ok(true)
     }

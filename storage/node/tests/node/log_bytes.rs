@@ -204,6 +204,10 @@ fn storage_with_sealed_chunks() -> (CrashSimStorage, Footer) {
     let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 1500);
+    seal_chunks(storage, &log)
+}
+
+fn seal_chunks(storage: CrashSimStorage, log: &Log<CrashSimStorage>) -> (CrashSimStorage, Footer) {
     while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
     let bytes = storage.durable_contents(&chunk_file(0)).expect("it exists");
     let footer = Footer::decode(&bytes[MIN_CHUNK_BYTES - SECTOR_BYTES..], MIN_CHUNK_BYTES).expect("a footer");
@@ -238,13 +242,27 @@ fn a_reopened_log_knows_the_block_counts_of_its_last_chunk() {
 
 #[test]
 fn an_index_block_in_the_place_of_another_is_rebuilt() {
-    let (storage, footer) = storage_with_sealed_chunks();
-    assert!(footer.index_block_count > 1);
-    let (bytes, at) =
-        (storage.durable_contents(&chunk_file(0)).expect("it exists"), footer.index_offset_bytes);
-    let first_block = &bytes[at as usize..][..INDEX_BLOCK_BYTES];
-    storage.damage(&chunk_file(0), u64::from(at) + INDEX_BLOCK_BYTES as u64, first_block);
-    assert_eq!(readable_lsns(&reopen(&storage).0, 0), lsns_upto(1500));
+    // With 1,500 short records, the first two blocks begin with the same page.
+    let storage_with_long_index = || {
+        let storage = CrashSimStorage::new();
+        let log = create(&storage);
+        for first in (1..=1500).step_by(100) {
+            assert_eq!(
+                expect_ready(log.append(&[write_group(first, 100, 1, 0b11_1111)])).expect("appended"),
+                1
+            );
+        }
+        expect_ready(log.begin_generation(&node_states())).expect("begun");
+        seal_chunks(storage, &log)
+    };
+    for (storage, footer) in [storage_with_sealed_chunks(), storage_with_long_index()] {
+        assert!(footer.index_block_count > 1);
+        let (bytes, at) =
+            (storage.durable_contents(&chunk_file(0)).expect("it exists"), footer.index_offset_bytes);
+        let first_block = &bytes[at as usize..][..INDEX_BLOCK_BYTES];
+        storage.damage(&chunk_file(0), u64::from(at) + INDEX_BLOCK_BYTES as u64, first_block);
+        assert_eq!(readable_lsns(&reopen(&storage).0, 0), lsns_upto(1500));
+    }
 }
 
 #[test]

@@ -171,9 +171,11 @@ fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
 /// oldest chunk from being recycled.
 #[test]
 fn a_gap_longer_than_the_log_is_filled() {
-    for mut nodes in [ShardHarness::new(6), ShardHarness::with_small_disk(6)] {
+    // The counts vary what the oldest chunk holds, and how many nodes have the last record when the disk is full.
+    let on_small_disk = [20, 21, 22, 23, 99, 100].map(|count| (ShardHarness::with_small_disk(6), count));
+    for (mut nodes, count_above_gap) in on_small_disk.into_iter().chain([(ShardHarness::new(6), 100)]) {
         (0..400).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[], true));
-        (0..100).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+        (0..count_above_gap).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
         for _ in 0..1000 {
             nodes.copy_missing_record(nodes.vdl());
             nodes.send_vdl_and_read_floor(&all_nodes());

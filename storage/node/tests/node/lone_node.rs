@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use redoubt_crash_sim::CrashSimStorage;
 use redoubt_io::Storage;
+use redoubt_node::log::block::BlockHeader;
 use redoubt_node::pages::transfer::to_stored_page;
 use redoubt_node::{
     OutboundTransport, SLOTS_FILE_NAME, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions,
@@ -188,6 +189,13 @@ impl LoneNode {
         })
     }
 
+    fn newest_chunk_file(&self) -> String {
+        let generation = |name: &String| {
+            Some(BlockHeader::decode(&self.storage.durable_contents(name)?).ok()?.0.generation)
+        };
+        (0..8).map(|number| format!("log/chunk-{number:05}")).max_by_key(generation).expect("a file")
+    }
+
     /// Sends the only message of a transfer, with one page as of `lsn`.
     fn offer_pages(&mut self, changed_after: u64, lsn: u64) {
         self.send(Message::TransferredPages(TransferredPages {
@@ -302,6 +310,26 @@ fn a_node_with_a_corrupt_log_votes_only_once_it_has_what_its_peers_have() {
         });
         node.restart();
         assert_eq!(node.status().is_undamaged, is_repaired);
+    }
+}
+
+#[test]
+fn the_records_of_a_deleted_chunk_are_a_gap_at_every_start() {
+    for deleted in 0..3 {
+        let mut node = LoneNode::new(1, first_membership());
+        // Every start leads to a new chunk, so each chunk gets one record.
+        let mut files = Vec::new();
+        for lsn in 1..=3 {
+            node.restart();
+            assert_eq!(node.append(lsn), None);
+            files.push(node.newest_chunk_file());
+        }
+        expect_ready(node.storage.remove(&files[deleted])).expect("removed");
+        for _ in 0..3 {
+            node.restart();
+            let status = node.status();
+            assert_eq!((status.is_undamaged, status.scl.get()), (false, deleted as u64));
+        }
     }
 }
 

@@ -238,6 +238,49 @@ fn a_hole_in_a_chunk_without_an_index_is_a_gap_at_every_start() {
 }
 
 #[test]
+fn a_shard_without_peers_does_not_start_until_a_missing_chunk_is_back() {
+    let mut nodes = ShardHarness::new(8);
+    while nodes.counters().chunks_in_use < 3 {
+        nodes.append_record(nodes.last_lsn.get() % 8, LONG_ITEM_BYTES, &all_nodes(), false);
+    }
+    let files = log_files(&nodes).into_iter().enumerate();
+    let used = Vec::from_iter(files.filter(|(_, bytes)| bytes[0] != 0));
+    assert_eq!(used.len(), 3);
+    for (number, bytes) in used {
+        let name = format!("log/chunk-{number:05}");
+        nodes.storage.damage(&name, 0, &vec![0; bytes.len()]);
+        assert_refuses_to_start(&mut nodes, "\"log\" is missing, damaged or out of date");
+        nodes.storage.damage(&name, 0, &bytes);
+    }
+    nodes.restart(0);
+    assert!(nodes.status(0).is_undamaged);
+    (0..8).for_each(|page| nodes.check_page(0, page));
+}
+
+#[test]
+fn retired_chunks_are_not_missed_wherever_a_crash_occurs() {
+    let mut has_recycled = false;
+    for flush_count in 0..20 {
+        let mut nodes = ShardHarness::new(6);
+        while nodes.counters().chunks_recycled == 0 {
+            nodes.append_record(nodes.last_lsn.get() % 8, LONG_ITEM_BYTES, &all_nodes(), true);
+        }
+        let recycled_before = nodes.counters().chunks_recycled;
+        nodes.storage.pause_flushes();
+        nodes.append_batch(150, LONG_ITEM_BYTES);
+        for _ in 0..flush_count {
+            nodes.storage.resume_flushes();
+            nodes.storage.pause_flushes();
+            nodes.tick(0);
+        }
+        has_recycled |= nodes.counters().chunks_recycled > recycled_before;
+        nodes.restart(flush_count);
+        assert!(nodes.exit_error.is_none() && nodes.status(0).is_undamaged, "after {flush_count} flushes");
+    }
+    assert!(has_recycled);
+}
+
+#[test]
 fn slots_are_encrypted() {
     const ZSTD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
     for cipher in [None, Some(redoubt_crypto::Cipher::new([7; 32]))] {
