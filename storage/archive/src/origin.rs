@@ -211,8 +211,14 @@ impl BaseImage {
             _ => take(BaseImageIndex::from_base_backup(&archive.store, base)?)?,
         };
         let base_image = Self::from_archived_index(archive, store, None, start, directory)?;
-        base_image.advance_to_target(archive, plan, commit_time, Self::save, progress)?;
-        base_image.save_at_target(plan).map(|()| base_image)
+        base_image.advance_to_target(
+            archive,
+            plan,
+            commit_time,
+            |image| image.save_as_planned(plan),
+            progress,
+        )?;
+        base_image.save_as_planned(plan).map(|()| base_image)
     }
 
     /// Creates a temporary point-in-time image that reads from the archive and is not saved. If much log must be
@@ -239,7 +245,15 @@ impl BaseImage {
             let mut checked = base_image.source.iter().zip(&objects);
             checked.try_for_each(|(source, objects)| source.check_objects(objects, &plan.best_base_backup()))
         };
-        run_beside(check, || base_image.advance_to_target(archive, plan, commit_time, Self::save, progress))?;
+        run_beside(check, || {
+            base_image.advance_to_target(
+                archive,
+                plan,
+                commit_time,
+                |image| image.save_as_planned(plan),
+                progress,
+            )
+        })?;
         Ok(base_image)
     }
 
@@ -250,7 +264,7 @@ impl BaseImage {
         archive: &Archive,
         plan: &RestorePlan,
         commit_time: CommitTimeFn,
-        save: fn(&Self) -> Result<()>,
+        save: impl Fn(&Self) -> Result<()>,
         progress: ProgressCallback<'_>,
     ) -> Result<()> {
         let (base, lsn) = (plan.best_base_backup(), self.lsn());

@@ -23,10 +23,12 @@ const MAX_PART_LOG_BYTES: u64 = PAGES_PER_BACKUP_PART * PAGE_BYTES as u64;
 /// The size at which a *pack*, an object with the log records of several page ranges, is closed. A range with at least
 /// this many records gets an object of its own.
 const PACK_BYTES: usize = 256 << 10;
+/// How many packs a page range may have beyond [`MAX_OBJECTS_PER_PART`].
+const MAX_PACKS_PER_PART: usize = 8;
 
 impl BaseImage {
-    /// Saves a new point-in-time image that has reached the target of its plan.
-    pub(super) fn save_at_target(&self, plan: &RestorePlan) -> Result<()> {
+    /// Saves a new point-in-time image on its way to the target of its plan, or at that target.
+    pub(super) fn save_as_planned(&self, plan: &RestorePlan) -> Result<()> {
         if plan.packs_changes {
             self.write_packs()?;
         }
@@ -34,12 +36,15 @@ impl BaseImage {
     }
 
     /// Moves the unsaved records of the page ranges that have few into packs. The index names a pack for each of its
-    /// ranges.
+    /// ranges. A range that has too many objects is left out, so that the next save merges them.
     fn write_packs(&self) -> Result<()> {
         let (state, time) = (&mut *self.state.lock(), Time::now());
         let mut packs = Vec::<(Vec<u64>, Vec<u8>)>::new();
-        for (part, records) in state.unsaved_records.iter().filter(|(_, records)| records.len() < PACK_BYTES)
-        {
+        let is_packed = |(part, records): &(&u64, &Vec<u8>)| {
+            records.len() < PACK_BYTES
+                && state.index.parts.get(part).map_or(0, Vec::len) < MAX_OBJECTS_PER_PART + MAX_PACKS_PER_PART
+        };
+        for (part, records) in state.unsaved_records.iter().filter(is_packed) {
             match packs.last_mut().filter(|(_, content)| content.len() < PACK_BYTES) {
                 Some((parts, content)) => {
                     parts.push(*part);
@@ -158,4 +163,72 @@ fn first_index_to_merge(objects: &[ArchiveObjectName]) -> usize {
     let is_small =
         |at: &usize| objects[*at].kind == ObjectKind::Changes && objects[*at].serial <= later_bytes(*at) / 4;
     (0..MAX_OBJECTS_PER_PART / 2).find(is_small).unwrap_or(MAX_OBJECTS_PER_PART / 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use redoubt_page::{Lsn, Op, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader, encode_record};
+
+    use super::*;
+    use crate::base_backup::Manifest;
+    use crate::origin::BaseImageIndex;
+    use crate::store::Store;
+
+    const PART_COUNT: u64 = 20;
+
+    /// Appends a record for the first page of each part, as the log would.
+    fn change_every_part(image: &BaseImage, round: u64) {
+        let state = &mut *image.state.lock();
+        for part in 0..PART_COUNT {
+            let mut ops = OpsBuf::new();
+            if round == 0 {
+                ops.push(&Op::Initialise { kind: PageKind::new(1), special: &[] });
+            }
+            ops.push(&Op::InsertItem { slot: 0, bytes: &round.to_le_bytes(), shifts_slots: true });
+            let header = RecordHeader {
+                lsn: Lsn::new(state.lsn.get() + 1),
+                page_id: PageId::new(part * PAGES_PER_BACKUP_PART),
+                pg: PgId::new(0),
+                prev_pg_lsn: state.lsn,
+                prev_page_lsn: Lsn::new((state.lsn.get() + 1).saturating_sub(PART_COUNT)),
+                prev_volume_lsn: state.lsn,
+                flags: RecordFlags::CPL,
+            };
+            encode_record(&header, ops.as_bytes(), state.unsaved_records.entry(part).or_default());
+            state.lsn = header.lsn;
+        }
+    }
+
+    #[test]
+    fn repeated_saves_write_packs_and_keep_the_objects_of_a_part_few() -> Result<()> {
+        let dir = tempfile::tempdir().expect("a directory");
+        let index = BaseImageIndex {
+            manifest: Manifest { format_version: 8, segment_pages: 1 << 20, omits_inherited_pages: false },
+            base: None,
+            last_commit_us: None,
+            last_change_us: None,
+            parts: Default::default(),
+            held: None,
+            published: None,
+            inherited_from: None,
+        };
+        let store = Store::create(dir.path().to_owned().into())?;
+        let image = BaseImage::from_index(store, None, (index, Lsn::ZERO), dir.path())?;
+        let plan =
+            RestorePlan::from_base_backup(ArchiveObjectName::default(), Lsn::MAX).with_packed_changes();
+        let most_objects = MAX_OBJECTS_PER_PART + MAX_PACKS_PER_PART;
+        for round in 0..2 * most_objects {
+            change_every_part(&image, round as u64);
+            image.save_as_planned(&plan)?;
+            let index = image.state.lock().index.clone();
+            assert!(index.parts.values().all(|objects| objects.len() <= most_objects));
+            assert!(round >= most_objects || BTreeSet::from_iter(index.objects()).len() == round + 1);
+        }
+        let reopened = BaseImage::open(dir.path())?;
+        for part in 0..PART_COUNT {
+            let page = reopened.read_page(PageId::new(part * PAGES_PER_BACKUP_PART))?;
+            assert_eq!(page.lsn().get(), image.lsn().get() - PART_COUNT + part + 1);
+        }
+        Ok(())
+    }
 }

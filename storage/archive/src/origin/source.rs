@@ -260,7 +260,7 @@ impl BaseImage {
         let base_image =
             Self::create_temporary(archive, plan, uses_page_sorted_log, commit_time, directory, progress)?;
         base_image.state.lock().index.held = Some(held);
-        base_image.save_at_target(plan).map(|()| base_image)
+        base_image.save_as_planned(plan).map(|()| base_image)
     }
 
     /// Reads the contents of the given objects of this origin (a clone's point-in-time image), from the local store or
