@@ -4,6 +4,9 @@ use crate::redoubt_binary;
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+const PID_WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the process ID of a cluster member.
 ///
@@ -11,8 +14,17 @@ use std::process::{Child, Command, Stdio};
 /// If the member is not running.
 pub fn member_pid(dir: &Path, member: &str) -> String {
     let path = dir.join(member).join("pid");
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    text.split_whitespace().next().expect("a process id").to_string()
+    let began = Instant::now();
+    // The file is empty while it is being written.
+    loop {
+        let text =
+            std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        if let Some(pid) = text.split_whitespace().next() {
+            return pid.to_string();
+        }
+        assert!(began.elapsed() < PID_WRITE_TIMEOUT, "{} stays empty", path.display());
+        std::thread::yield_now();
+    }
 }
 
 /// Sends a signal to the process of a cluster member.
