@@ -11,7 +11,7 @@ use crate::metadata::{ConstraintExclusion, Rewrite};
 use crate::partition::SATISFIES_HASH_PARTITION_OID;
 use crate::planner::inspect;
 use crate::planner::level::{BaseRelKind, LevelPlanner};
-use crate::planner::path::index_paths::rebind_index_expr;
+use crate::planner::prep::expand::stored_expr_for_range;
 use crate::range::RangeKind;
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::properties;
@@ -103,7 +103,7 @@ impl LevelPlanner<'_, '_> {
         let mut known = Vec::new();
         for constraint in constraints {
             let mut parts = Vec::new();
-            split_conjuncts(rebind_index_expr(&constraint.expr, range), &mut parts);
+            split_conjuncts(stored_expr_for_range(&constraint.expr, range, self.builder.ctx)?, &mut parts);
             parts.retain(|part| is_still_true_for_stored_rows(self.builder, part));
             for part in parts {
                 let expr = expand_array_ops(self.builder, &part)?;

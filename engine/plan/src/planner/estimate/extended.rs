@@ -8,6 +8,7 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::level::{BaseRelKind, LevelPlanner};
+use crate::planner::prep::expand::expand_sql_calls_over_row;
 use crate::range::RangeKind;
 use redoubt_analyze::query::{CallForm, Expr, Var};
 use redoubt_analyze::visit;
@@ -242,6 +243,7 @@ impl LevelPlanner<'_, '_> {
             };
         for key in objects.iter_mut().flat_map(|object| &mut object.keys) {
             inspect::replace_vars(key, &mut |var| Some(Expr::Var(Var { rt: range, ..*var })));
+            expand_sql_calls_over_row(key, self.builder.ctx)?;
             self.builder.fold(key)?;
         }
         Ok(self.builder.extended_stats.borrow_mut().entry(range).or_insert(objects.into()).clone())

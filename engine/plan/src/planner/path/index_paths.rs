@@ -16,6 +16,7 @@ use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{IndexClause, IndexClauseTest, Path, PathKey, PathKind};
+use crate::planner::prep::expand::stored_expr_for_range;
 use crate::planner::prep::fold::bool_const;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::TruthTable;
@@ -535,7 +536,7 @@ pub(crate) fn is_index_predicate_implied(
     clauses: &[Rc<Clause>],
 ) -> PgResult<bool> {
     let Some(predicate) = &index.predicate else { return Ok(true) };
-    let mut predicate = rebind_index_expr(predicate, range);
+    let mut predicate = stored_expr_for_range(predicate, range, builder.ctx)?;
     builder.fold_condition(&mut predicate)?;
     let conditions: Vec<&Expr> = clauses.iter().map(|clause| &clause.expr).collect();
     implies(builder, &conditions, &predicate)

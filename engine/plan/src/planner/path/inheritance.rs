@@ -312,6 +312,7 @@ impl LevelPlanner<'_, '_> {
         };
         let mut expr = column.expr.clone();
         map_columns_by_name(&mut expr, &facts.desc, desc);
+        self.builder.fold_key_expr(&mut expr)?;
         let (expr, class) = (
             super::index_paths::rebind_index_expr(&expr, range),
             &self.equivalence_classes[self.canonical_class(key.equivalence_class)],

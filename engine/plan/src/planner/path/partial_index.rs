@@ -1,12 +1,12 @@
 //! Uses the predicate of a partial index to simplify the conditions of its scans.
 
-use super::index_paths::rebind_index_expr;
 use crate::builder::Builder;
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::{Clause, split_conjuncts};
 use crate::planner::conditions::implication::implies;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::IndexClause;
+use crate::planner::prep::expand::stored_expr_for_range;
 use redoubt_analyze::query::{CommandType, Expr};
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -69,10 +69,8 @@ pub(crate) fn unimplied_predicate_parts(
     index: &IndexInfo,
     conditions: &[IndexClause],
 ) -> PgResult<Vec<Expr>> {
-    let Some(mut predicate) = index.predicate.as_ref().map(|predicate| rebind_index_expr(predicate, range))
-    else {
-        return Ok(Vec::new());
-    };
+    let Some(predicate) = &index.predicate else { return Ok(Vec::new()) };
+    let mut predicate = stored_expr_for_range(predicate, range, builder.ctx)?;
     builder.fold_condition(&mut predicate)?;
     let known = Vec::from_iter(conditions.iter().map(|condition| &condition.clause.expr));
     let (mut parts, mut beyond) = (Vec::new(), Vec::new());

@@ -7,7 +7,6 @@
 mod grouping;
 mod join;
 
-use super::index_paths::rebind_index_expr;
 use crate::builder::Builder;
 use crate::metadata::{MemberTable, PartitionInfo};
 use crate::partition::PartitionStrategy;
@@ -15,6 +14,7 @@ use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::level::{BaseRelKind, JoinRel, LevelPlanner};
 use crate::planner::path::{self, Path};
+use crate::planner::prep::expand::stored_expr_for_range;
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
 use redoubt_analyze::query::Expr;
@@ -105,7 +105,7 @@ impl LevelPlanner<'_, '_> {
         for column in &info.key.columns {
             let mut expr = column.expr.clone();
             crate::planner::map_columns_by_name(&mut expr, &info.desc, desc);
-            let mut expr = rebind_index_expr(&expr, rt_index);
+            let mut expr = stored_expr_for_range(&expr, rt_index, ctx)?;
             self.builder.fold(&mut expr)?;
             // Bounds are compared in the type's own order.
             let has_its_order = info.key.strategy == PartitionStrategy::Hash

@@ -9,6 +9,7 @@
 use crate::builder::Builder;
 use crate::metadata::{PlannerContext, SqlBody};
 use crate::planner::inspect;
+use crate::planner::path::index_paths::rebind_index_expr;
 use redoubt_analyze::properties::{self, Volatility};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit::{self, replace_param_with_argument};
@@ -48,6 +49,13 @@ pub(crate) fn expand_sql_calls_over_row(expr: &mut Expr, ctx: &PlannerContext<'_
         result.is_ok()
     });
     result
+}
+
+/// Returns an index's predicate, a constraint or a partition key as an expression over the table `range`. Its calls are
+/// inlined as the statement's are, so that the two can be compared.
+pub(crate) fn stored_expr_for_range(expr: &Expr, range: usize, ctx: &PlannerContext<'_>) -> PgResult<Expr> {
+    let mut expr = rebind_index_expr(expr, range);
+    expand_sql_calls_over_row(&mut expr, ctx).map(|()| expr)
 }
 
 /// Replaces a node by its function's body, if it is a call that can be inlined. The caller's walk continues into the

@@ -8,6 +8,7 @@
 pub(crate) mod booleans;
 pub(crate) mod rows;
 
+use super::expand::expand_sql_calls_over_row;
 use crate::builder::Builder;
 use crate::metadata::IndexInfo;
 use crate::planner::inspect::replace_case_test;
@@ -89,10 +90,11 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Folds an index or partition key expression, so that it matches the same expression in a query. The key is left
-    /// unchanged if folding fails or reduces it to a column or constant.
+    /// Inlines and folds an index or partition key expression, so that it matches the same expression in a query. The
+    /// key is left unchanged if folding fails or reduces it to a column or constant.
     pub(crate) fn fold_key_expr(&self, key: &mut Expr) -> PgResult<()> {
         let mut folded = key.clone();
+        expand_sql_calls_over_row(&mut folded, self.ctx)?;
         if propagate_transient_error(self.fold(&mut folded))?.is_ok()
             && !matches!(folded, Expr::Var(_) | Expr::Const { .. })
         {
