@@ -20,7 +20,7 @@ fn a_superuser_connects_to_the_past_and_cannot_change_it() {
     parent.expect_refusal(&format!("former@{lsn}"), "permission denied to read the past");
     parent.expect_refusal(
         &format!("postgres@{lsn} options=-credoubt.branch=b"),
-        "more than one branch or moment",
+        "a session in the past of a branch",
     );
     parent.expect_refusal("'postgres@no time'", "invalid input syntax");
     parent.expect_refusal("'postgres@10 years ago'", "FATAL");

@@ -120,7 +120,7 @@ fn the_past_of_a_branch_has_the_rules_and_the_slots_of_its_parent() {
     }
     let mut psql = super::psql_on(&server, "b");
     let output = psql.env("PGOPTIONS", "-c redoubt.as_of=0/1").arg("-cSELECT").output().expect("psql runs");
-    assert!(String::from_utf8_lossy(&output.stderr).contains("more than one branch or moment"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("a session in the past of a branch"));
     let restored = DataDir::new("history-restored");
     assert_refused(crate::restore(&history_folder(dir), &[], &restored.0), "the archive is a branch's");
     assert_refused(run_redoubt(&["ctl", "backup", "create"], &branch_data_dir(dir)), "has no backups");

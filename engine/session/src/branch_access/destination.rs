@@ -11,7 +11,7 @@ use redoubt_statement::branches::BranchPoint;
 use redoubt_statement::settings::{Parameter, Settings};
 
 /// Where a client wants its session, if not on the server that it has connected to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Destination {
     /// The branch with this name.
     Branch(String),
@@ -52,7 +52,8 @@ impl Instance {
     /// without the suffix, and truncated. The result does not depend on which branches exist.
     ///
     /// # Errors
-    /// `08004` if the parameters name several destinations. Also fails if the catalogs cannot be read.
+    /// `0A000` if the parameters name a branch and a moment, and `08004` for any other destinations that differ. Also
+    /// fails if the catalogs cannot be read.
     pub fn take_destination(&self, parameters: &mut [(String, String)]) -> PgResult<Option<Destination>> {
         let mut named = Vec::new();
         for (key, value) in parameters {
@@ -78,14 +79,19 @@ impl Instance {
                 name => named.extend(Destination::from_option(name, value)),
             }
         }
+        named.sort_unstable();
         named.dedup();
-        if named.len() > 1 {
-            return Err(PgError::new(
+        match named.as_slice() {
+            [] | [_] => Ok(named.pop()),
+            [Destination::Branch(_), Destination::Moment(_)] => {
+                Err(PgError::unsupported("a session in the past of a branch")
+                    .hint("Connect to the branch, and read its past with FOR SYSTEM_TIME AS OF."))
+            }
+            _ => Err(PgError::new(
                 code::SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION,
                 "the connection names more than one branch or moment",
-            ));
+            )),
         }
-        Ok(named.pop())
     }
 
     fn has_role_or_database(&self, is_role: bool, name: &str) -> PgResult<bool> {
