@@ -72,9 +72,7 @@ impl BuildSpec {
             OriginSource::Archive { parent, is_branch, point } => {
                 let (mut archive, plan) = plan_clone(parent, point, connect)?;
                 archive.set_origin_directory(parent.join(cloning::BASE_IMAGE_DIR));
-                // A branch's archive goes with the branch, and a hold could not be released then.
-                let links_at_once = *is_branch || plan.volume_bytes() <= MAX_BYTES_TO_LINK_AT_ONCE;
-                create_origin(process, &archive, &plan.with_packed_changes(), links_at_once)?
+                create_origin(process, &archive, &plan.with_packed_changes(), *is_branch)?
             }
             OriginSource::Branch { folder: old, origin } => {
                 folder.share_hold_of(old)?;
@@ -132,17 +130,20 @@ fn flush_archiver(parent: &Path, connect: ConnectToSocketFn) -> Result<Lsn> {
     flushed.map(Lsn::new).context("could not archive the latest commits")
 }
 
-/// Creates an origin that reads the archive's objects on demand, or that links to them if they are on the same disk and
-/// `links_at_once` is set.
+/// Creates an origin that reads the archive's objects on demand, or that links to them if they are few and on the same
+/// disk.
 fn create_origin(
     process: &ChildProcess,
     archive: &Archive,
     plan: &RestorePlan,
-    links_at_once: bool,
+    is_branch_archive: bool,
 ) -> Result<(BaseImage, OriginSummary)> {
     let folder = &process.spec.folder;
     let can_link = folder.can_link_to(archive.location());
-    let mode = if can_link && links_at_once { FetchMode::LinkOrCopy } else { FetchMode::OnDemand };
+    // A branch's archive goes with the branch, and a hold could not be released then.
+    let links_at_once =
+        can_link && (is_branch_archive || !archive.is_volume_larger_than(plan, MAX_BYTES_TO_LINK_AT_ONCE));
+    let mode = if links_at_once { FetchMode::LinkOrCopy } else { FetchMode::OnDemand };
     let image = cloning::create_origin(archive, plan, mode, &folder.data_dir())?;
     let mut origin = OriginSummary { lsn: image.lsn().get(), ..OriginSummary::default() };
     // A published index lets the archive keep only the objects that the clone needs. But a moment's hold on a remote

@@ -83,6 +83,9 @@ pub(super) fn start(
     }
     let capacity_bytes = capacity_bytes(size_kb.try_into().ok(), directory, &paths)?;
     redoubt_archive::CachedBaseImage::set_cache_limit(capacity_bytes);
+    if let Ok(limit_kb @ 1..) = u64::try_from(settings.int(Parameter::MemoryLimit)) {
+        redoubt_archive::CachedBaseImage::set_process_memory_limit(limit_kb << 10);
+    }
     let capacity_blocks = capacity_bytes as usize / CacheFiles::BLOCK_BYTES.iter().sum::<usize>();
     if size_kb == 0 {
         return Ok(None);

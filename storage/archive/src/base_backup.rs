@@ -239,8 +239,8 @@ pub(crate) fn page_ids_of_part(part: u64, page_count: u64) -> Vec<PageId> {
 }
 
 /// Parses and verifies the pages in an image object. They are returned sealed, that is, in their stored form.
-pub(crate) fn parse_page_images(name: &ArchiveObjectName, content: &[u8]) -> Result<Vec<Page>> {
-    let check = |image| {
+pub(crate) fn page_images(name: &ArchiveObjectName, content: &[u8]) -> impl Iterator<Item = Result<Page>> {
+    let check = move |image| {
         let page = Page::from_slice(image).map_err(|error| damaged_object_error(name, error))?;
         page.verify(page.page_id()).map_err(|error| damaged_object_error(name, error))?;
         if page.page_id().get() / PAGES_PER_BACKUP_PART != name.part {
@@ -248,5 +248,5 @@ pub(crate) fn parse_page_images(name: &ArchiveObjectName, content: &[u8]) -> Res
         }
         Ok(page)
     };
-    content.chunks(PAGE_BYTES).map(check).collect()
+    content.chunks(PAGE_BYTES).map(check)
 }

@@ -4,6 +4,7 @@
 
 mod cache;
 pub(crate) mod head;
+mod part;
 mod persistence;
 pub(crate) mod published;
 mod source;
@@ -15,10 +16,10 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use redoubt_client::{BaseImageReader, VolumeError};
-use redoubt_page::{Lsn, Page, PageId, apply, records};
+use redoubt_page::{Lsn, Page, PageId, apply};
 use serde::{Deserialize, Serialize};
 
-use crate::base_backup::{BaseBackupContents, Manifest, PAGES_PER_BACKUP_PART, parse_page_images};
+use crate::base_backup::{BaseBackupContents, Manifest, PAGES_PER_BACKUP_PART};
 use crate::error::{ArchiveError, Result, damaged_object_error, missing_origin_error};
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::pages::ScratchPages;
@@ -29,6 +30,7 @@ use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 use crate::store::Store;
 use crate::times::{timestamp_record_time, updated_last_commit_time};
 pub use cache::CachedBaseImage;
+use part::PartContent;
 use published::PublishedBaseImage;
 use source::BaseImageSource;
 pub use source::RetentionHoldRef;
@@ -471,42 +473,26 @@ impl BaseImage {
         objects: &[ArchiveObjectName],
         unsaved: &[u8],
     ) -> Result<Vec<Page>> {
-        let mut pages = BTreeMap::new();
-        if let Some(inherited) = &self.inherited {
-            // The lock is not held during the read, so that several parts can load at once.
-            let objects = inherited.state.lock().index.parts.get(&part).cloned().unwrap_or_default();
-            let images = inherited.build_pages_of_part(part, &objects, &[])?;
-            pages.extend(images.into_iter().map(|page| (page.page_id(), page)));
-        }
-        let change =
-            |pages: &mut BTreeMap<PageId, Page>, name: &ArchiveObjectName, content: &[u8]| -> Result<()> {
-                for record in records(content) {
-                    let record = record.map_err(|error| damaged_object_error(name, error))?;
-                    // A pack also has the records of other parts.
-                    if record.page_id().get() / PAGES_PER_BACKUP_PART != part {
-                        continue;
-                    }
-                    let page =
-                        pages.entry(record.page_id()).or_insert_with_key(|id| Page::never_written(*id));
-                    apply(page, &record).map_err(|error| damaged_object_error(name, error))?;
-                }
-                Ok(())
-            };
-        for (name, content) in objects.iter().zip(self.read_objects(objects)?) {
-            match name.kind {
-                ObjectKind::PageImages => pages.extend(
-                    parse_page_images(name, &content)?.into_iter().map(|page| (page.page_id(), page)),
-                ),
-                _ => change(&mut pages, name, &content)?,
+        let mut content = self.read_part_content(part, objects)?;
+        let name = ArchiveObjectName { kind: ObjectKind::Changes, part, ..ArchiveObjectName::default() };
+        content.push(name, unsaved.to_vec())?;
+        content.build_pages().collect()
+    }
+
+    /// Reads what the image inherits of a part, and then the part's own `objects`.
+    fn read_part_content(&self, part: u64, objects: &[ArchiveObjectName]) -> Result<PartContent> {
+        let mut content = match &self.inherited {
+            Some(inherited) => {
+                // The lock is not held during the read, so that several parts can load at once.
+                let objects = inherited.state.lock().index.parts.get(&part).cloned().unwrap_or_default();
+                inherited.read_part_content(part, &objects)?
             }
+            None => PartContent::new(part),
+        };
+        for (name, bytes) in objects.iter().zip(self.read_objects(objects)?) {
+            content.push(*name, bytes)?;
         }
-        change(
-            &mut pages,
-            &ArchiveObjectName { kind: ObjectKind::Changes, part, ..ArchiveObjectName::default() },
-            unsaved,
-        )?;
-        pages.iter_mut().for_each(|(id, page)| page.set_checksum(*id));
-        Ok(pages.into_values().collect())
+        Ok(content)
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use redoubt_page::{Lsn, Page, PageId, RecordRef, apply, records};
 
-use crate::base_backup::{BaseBackupContents, Manifest, parse_page_images};
+use crate::base_backup::{BaseBackupContents, Manifest, page_images};
 use crate::error::{Result, damaged_object_error, missing_origin_error};
 use crate::name::ArchiveObjectName;
 use crate::pages::ScratchPages;
@@ -73,7 +73,8 @@ impl<'a> RestoredVolume<'a> {
             done_bytes += catalog.object_bytes(name);
             progress(done_bytes, total_bytes);
         };
-        let read_pages = |name: &ArchiveObjectName| parse_page_images(name, &store.get(name)?);
+        let read_pages =
+            |name: &ArchiveObjectName| page_images(name, &store.get(name)?).collect::<Result<Vec<_>>>();
         // An image object has at most 4 MiB, while one of the log may be much larger.
         consume_in_order(&images, 2 * CONCURRENCY, read_pages, |name, pages| {
             pages.iter().try_for_each(|page| self.pages.write(page))?;

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use redoubt_page::{Lsn, PageKind, RecordRef, VolumeEpoch};
 
 use crate::ArchivedConfigFiles;
-use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::Location;
@@ -103,11 +102,6 @@ impl RestorePlan {
     /// Such an origin must never be advanced or fetched, and releases up to 0.6.0 cannot read it.
     pub fn with_packed_changes(self) -> Self {
         Self { packs_changes: true, ..self }
-    }
-
-    /// Returns the size of the volume at the plan's base backup.
-    pub fn volume_bytes(&self) -> u64 {
-        self.best_base_backup().part.saturating_mul(PAGES_PER_BACKUP_PART * redoubt_page::PAGE_BYTES as u64)
     }
 }
 

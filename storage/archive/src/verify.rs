@@ -5,7 +5,7 @@ use std::path::Path;
 
 use redoubt_page::Lsn;
 
-use crate::base_backup::parse_page_images;
+use crate::base_backup::page_images;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::name::{ArchiveObjectName, ObjectKind};
@@ -38,7 +38,7 @@ impl Store {
     pub(crate) fn verify_object(&self, name: &ArchiveObjectName) -> Result<()> {
         let content = self.get(name)?;
         match name.kind {
-            ObjectKind::PageImages => parse_page_images(name, &content).map(drop),
+            ObjectKind::PageImages => page_images(name, &content).try_for_each(|page| page.map(drop)),
             ObjectKind::Log => records_above_lsn(name, &content, name.after_lsn).map(drop),
             _ => Ok(()),
         }

@@ -203,3 +203,21 @@ fn a_large_branch_starts_under_a_hold_and_gets_its_links_later() {
     }
     wait_until("the moment is deleted", || folder_count(&moved) == 2);
 }
+
+#[test]
+fn a_volume_that_has_grown_since_its_base_backup_counts_as_large() {
+    let home = DataDir::new("grown");
+    let (server, dir) = (start_parent(&home, &["redoubt.archive_head_lag=1MB"]), &home.0);
+    run_redoubt(&["ctl", "backup", "create"], dir).expect("a base backup");
+    server.psql(
+        "CREATE TABLE large WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 40000)",
+    );
+    // The writer sorts the log in the background, and a branch is small until it has.
+    let mut count = 0;
+    wait_until("a branch starts under a hold", || {
+        count += 1;
+        branch(dir, &["create", &format!("b{count}")]);
+        fs::read_dir(archive_folder(dir).join("holds")).is_ok_and(|holds| holds.count() > 0)
+    });
+    assert_eq!(query(&server, &format!("b{count}"), "SELECT count(*) FROM large"), "40000");
+}

@@ -1,6 +1,9 @@
 //! The cache for a clone's reads from the base image that it started from. On a miss in both the buffer pool and the
 //! file cache, the whole page range that contains the page is fetched and unpacked into a temporary file. A read never
 //! waits for a range that it does not need, unless the limit on concurrent loads is reached.
+//!
+//! Unpacking takes several times as long as fetching from a local disk, and a starting server needs only a few pages of
+//! many ranges. So a limited number of ranges stay in memory for a moment, where single pages are built on request.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -16,12 +19,12 @@ use redoubt_crypto::ScratchFile;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use rustc_hash::FxHashMap;
 
+use super::part::{PART_BYTES, PartContent};
 use super::{BaseImage, volume_error};
 use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::error::{ArchiveError, Result};
 use crate::name::ArchiveObjectName;
 
-const PART_BYTES: u64 = PAGES_PER_BACKUP_PART * PAGE_BYTES as u64;
 const MIN_SLOTS: u64 = 16;
 /// The maximum number of page ranges loaded concurrently. Each load takes up to 20 MB of memory.
 const MAX_CONCURRENT_LOADS: usize = 8;
@@ -30,8 +33,15 @@ const READ_AHEAD_PAGE_RANGES: u64 = 3;
 /// How long a failure to load a page range is cached. Otherwise each page of a scan would wait for its own failed
 /// request.
 const FAILURE_CACHE_TIME: Duration = Duration::from_secs(1);
+/// How long a page range stays in memory before it is unpacked into the file.
+const UNPACK_DELAY: Duration = Duration::from_secs(2);
+/// The most memory for page ranges that wait to be unpacked. Further ones are unpacked at once.
+const MAX_WAITING_BYTES: u64 = 96 << 20;
+/// A process with a small memory limit gives those ranges only its limit divided by this.
+const MEMORY_LIMIT_DIVISOR: u64 = 6;
 
 static CACHE_LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
+static WAITING_LIMIT_BYTES: AtomicU64 = AtomicU64::new(MAX_WAITING_BYTES);
 static STRICT_CACHE_LIMIT_BYTES: OnceLock<u64> = OnceLock::new();
 
 /// The point-in-time image that a clone reads its unchanged pages from, with a cache of unpacked pages in a temporary
@@ -53,6 +63,8 @@ struct SlotTable {
     parts: FxHashMap<u64, Arc<CachedPart>>,
     lru_clock: u64,
     running_load_count: usize,
+    /// The memory of the ranges that wait to be unpacked. Each has a thread, so it counts as at least [`PART_BYTES`].
+    waiting_bytes: u64,
 }
 
 #[derive(Default)]
@@ -60,10 +72,25 @@ struct CachedPart {
     file_slot: u64,
     last_used_tick: AtomicU64,
     read_count: AtomicU64,
-    /// The result of loading the page range: for each page, whether it was ever written. For an unwritten page, the
-    /// cache file still holds stale data from another range.
-    load_result: OnceLock<std::result::Result<Vec<bool>, (ArchiveError, Instant)>>,
+    /// Set once the page range has been loaded.
+    state: OnceLock<Mutex<PartState>>,
     is_failure_logged: AtomicBool,
+}
+
+#[derive(Clone)]
+enum PartState {
+    InMemory(Arc<PartContent>),
+    /// For each page, whether it was ever written. For an unwritten page, the cache file still holds stale data from
+    /// another range.
+    InFile(Arc<[bool]>),
+    Failed(ArchiveError, Instant),
+}
+
+impl CachedPart {
+    fn has_failed_for(&self, time: Duration) -> bool {
+        let state = self.state.get().map(Mutex::lock);
+        matches!(state.as_deref(), Some(PartState::Failed(_, at)) if at.elapsed() >= time)
+    }
 }
 
 impl CachedBaseImage {
@@ -91,6 +118,11 @@ impl CachedBaseImage {
     /// Sets the size limit of each temporary file in which this process caches the pages of a clone's base image.
     pub fn set_cache_limit(bytes: u64) {
         CACHE_LIMIT_BYTES.store(bytes, Relaxed);
+    }
+
+    /// Fits the caches' use of memory to the limit of this process.
+    pub fn set_process_memory_limit(bytes: u64) {
+        WAITING_LIMIT_BYTES.store(MAX_WAITING_BYTES.min(bytes / MEMORY_LIMIT_DIVISOR), Relaxed);
     }
 
     /// Sets a limit that overrides [`CachedBaseImage::set_cache_limit`], and that also applies to an image whose objects
@@ -154,45 +186,87 @@ impl BaseImageCache {
         self.table.lock().pin(number, slots, failure_lasts)
     }
 
-    fn read(&self, part: &CachedPart, id: PageId) -> Result<Page> {
+    fn read(self: &Arc<Self>, part: &Arc<CachedPart>, id: PageId) -> Result<Page> {
         let within = id.get() % PAGES_PER_BACKUP_PART;
-        if !self.load_page_range(part, id.get() / PAGES_PER_BACKUP_PART)?[within as usize] {
-            return Ok(Page::never_written(id));
-        }
-        let mut bytes = Box::new([0; PAGE_BYTES]);
-        self.file
-            .read(part.file_slot * PAGES_PER_BACKUP_PART + within, &mut *bytes)
-            .map_err(scratch_error)?;
-        let mut page = Page::from_box(bytes);
+        let stored = match self.load_page_range(part, id.get() / PAGES_PER_BACKUP_PART) {
+            PartState::InMemory(content) => content.build_page(id)?,
+            PartState::InFile(written) if written[within as usize] => {
+                let mut bytes = Box::new([0; PAGE_BYTES]);
+                self.file
+                    .read(part.file_slot * PAGES_PER_BACKUP_PART + within, &mut *bytes)
+                    .map_err(scratch_error)?;
+                Some(Page::from_box(bytes))
+            }
+            PartState::InFile(_) => None,
+            PartState::Failed(error, _) => return Err(error),
+        };
+        let Some(mut page) = stored else { return Ok(Page::never_written(id)) };
         page.verify_and_clear_checksum(id).map_err(scratch_error)?;
         Ok(page)
     }
 
-    /// Loads a page range of a clone's base image into its place in the cache file. The first caller does the work, and
-    /// concurrent callers wait for it.
-    fn load_page_range<'a>(&self, part: &'a CachedPart, number: u64) -> Result<&'a [bool]> {
-        let loaded = part.load_result.get_or_init(|| {
+    /// Loads a page range of a clone's base image. The first caller does the work, and concurrent callers wait for it.
+    fn load_page_range(self: &Arc<Self>, part: &Arc<CachedPart>, number: u64) -> PartState {
+        let state = part.state.get_or_init(|| {
             let mut table = self.table.lock();
             self.load_finished_condvar
                 .wait_while(&mut table, |table| table.running_load_count >= MAX_CONCURRENT_LOADS);
             table.running_load_count += 1;
             drop(table);
-            let unpacked = self.unpack_into_slot(number, part.file_slot);
+            let state = match self.base_image.read_part_content(number, &self.objects_by_part[&number]) {
+                Ok(content) if self.schedule_unpacking(part, content.bytes().max(PART_BYTES)) => {
+                    PartState::InMemory(Arc::new(content))
+                }
+                Ok(content) => self.unpack_into_slot(&content, part.file_slot),
+                Err(error) => PartState::Failed(error, Instant::now()),
+            };
             self.table.lock().running_load_count -= 1;
             self.load_finished_condvar.notify_one();
-            unpacked.map_err(|error| (error, Instant::now()))
+            Mutex::new(state)
         });
-        loaded.as_deref().map_err(|(error, _)| error.clone())
+        state.lock().clone()
     }
 
-    fn unpack_into_slot(&self, number: u64, slot: u64) -> Result<Vec<bool>> {
-        let mut written = vec![false; PAGES_PER_BACKUP_PART as usize];
-        for page in self.base_image.build_pages_of_part(number, &self.objects_by_part[&number], &[])? {
-            let within = page.page_id().get() % PAGES_PER_BACKUP_PART;
-            self.file.write(slot * PAGES_PER_BACKUP_PART + within, page.bytes()).map_err(scratch_error)?;
-            written[within as usize] = true;
+    /// Starts a thread that unpacks a page range later, unless it has been evicted by then. Returns `false` if the
+    /// caller must unpack it now.
+    fn schedule_unpacking(self: &Arc<Self>, part: &Arc<CachedPart>, bytes: u64) -> bool {
+        let mut table = self.table.lock();
+        if table.waiting_bytes + bytes > WAITING_LIMIT_BYTES.load(Relaxed) {
+            return false;
         }
-        Ok(written)
+        let (cache, part) = (Arc::downgrade(self), Arc::downgrade(part));
+        let unpack = move || {
+            thread::park_timeout(UNPACK_DELAY);
+            let Some(cache) = cache.upgrade() else { return };
+            // A range is pinned only under the table's lock, so that its slot cannot go to another range meanwhile.
+            let table = cache.table.lock();
+            let pinned = part.upgrade();
+            drop(table);
+            if let Some(part) = pinned {
+                let state = part.state.wait().lock().clone();
+                if let PartState::InMemory(content) = state {
+                    *part.state.wait().lock() = cache.unpack_into_slot(&content, part.file_slot);
+                }
+            }
+            cache.table.lock().waiting_bytes -= bytes;
+        };
+        let is_started = thread::Builder::new().name("redoubt-origin".into()).spawn(unpack).is_ok();
+        table.waiting_bytes += if is_started { bytes } else { 0 };
+        is_started
+    }
+
+    fn unpack_into_slot(&self, content: &PartContent, slot: u64) -> PartState {
+        let mut written = vec![false; PAGES_PER_BACKUP_PART as usize];
+        let unpacked = content.build_pages().try_for_each(|page| {
+            let page = page?;
+            let within = page.page_id().get() % PAGES_PER_BACKUP_PART;
+            written[within as usize] = true;
+            self.file.write(slot * PAGES_PER_BACKUP_PART + within, page.bytes()).map_err(scratch_error)
+        });
+        match unpacked {
+            Ok(()) => PartState::InFile(written.into()),
+            Err(error) => PartState::Failed(error, Instant::now()),
+        }
     }
 }
 
@@ -203,10 +277,7 @@ impl SlotTable {
         let count = self.parts.len() as u64;
         let new_slot = match self.parts.get(&number) {
             // Threads that still reference the failed entry do not access the slot, so it can be reused.
-            Some(part) => {
-                matches!(part.load_result.get(), Some(Err((_, at))) if at.elapsed() >= failure_cache_time)
-                    .then_some(part.file_slot)
-            }
+            Some(part) => part.has_failed_for(failure_cache_time).then_some(part.file_slot),
             None if count < slots => Some(count),
             None => Some(self.evict().unwrap_or(count)),
         };
@@ -230,4 +301,40 @@ impl SlotTable {
 
 fn scratch_error(error: impl Display) -> ArchiveError {
     ArchiveError::ScratchFile(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::origin::persistence::tests::{PART_COUNT, change_every_part, empty_image};
+
+    #[test]
+    fn a_page_is_the_same_before_and_after_its_part_is_unpacked() -> Result<()> {
+        const { assert!(PART_COUNT * PART_BYTES > MAX_WAITING_BYTES, "some parts must be unpacked at once") };
+        let dir = tempfile::tempdir().expect("a directory");
+        let image = empty_image(dir.path())?;
+        for round in 0..3 {
+            change_every_part(&image, round);
+            image.save()?;
+        }
+        let cached = CachedBaseImage::open(dir.path())?;
+        let check_pages = || -> Result<()> {
+            for first in (0..PART_COUNT).map(|part| part * PAGES_PER_BACKUP_PART) {
+                let (written, unwritten) = (PageId::new(first), PageId::new(first + 1));
+                let page = cached.read(written, false)?;
+                assert!(page.slot_count() == 3 && page == image.read_page(written)?);
+                assert!(cached.read(unwritten, false)? == Page::never_written(unwritten));
+                assert!(cached.0.table.lock().waiting_bytes <= MAX_WAITING_BYTES);
+            }
+            Ok(())
+        };
+        check_pages()?;
+        while cached.0.table.lock().waiting_bytes > 0 {
+            thread::park_timeout(Duration::from_millis(20));
+        }
+        for part in cached.0.table.lock().parts.values() {
+            assert!(matches!(*part.state.wait().lock(), PartState::InFile(_)));
+        }
+        check_pages()
+    }
 }

@@ -3,10 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use redoubt_page::PAGE_BYTES;
-
 use super::BaseImage;
-use crate::base_backup::PAGES_PER_BACKUP_PART;
+use super::part::PART_BYTES;
 use crate::error::Result;
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
@@ -18,7 +16,7 @@ use crate::restore::RestorePlan;
 const MAX_OBJECTS_PER_PART: usize = 16;
 /// When the stored log records of a page range reach this size, they are applied to the range's page images. The images
 /// are never larger than this.
-const MAX_PART_LOG_BYTES: u64 = PAGES_PER_BACKUP_PART * PAGE_BYTES as u64;
+const MAX_PART_LOG_BYTES: u64 = PART_BYTES;
 
 /// The size at which a *pack*, an object with the log records of several page ranges, is closed. A range with at least
 /// this many records gets an object of its own.
@@ -166,18 +164,18 @@ fn first_index_to_merge(objects: &[ArchiveObjectName]) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use redoubt_page::{Lsn, Op, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader, encode_record};
 
     use super::*;
-    use crate::base_backup::Manifest;
+    use crate::base_backup::{Manifest, PAGES_PER_BACKUP_PART};
     use crate::origin::BaseImageIndex;
     use crate::store::Store;
 
-    const PART_COUNT: u64 = 20;
+    pub(in crate::origin) const PART_COUNT: u64 = 40;
 
     /// Appends a record for the first page of each part, as the log would.
-    fn change_every_part(image: &BaseImage, round: u64) {
+    pub(in crate::origin) fn change_every_part(image: &BaseImage, round: u64) {
         let state = &mut *image.state.lock();
         for part in 0..PART_COUNT {
             let mut ops = OpsBuf::new();
@@ -199,9 +197,7 @@ mod tests {
         }
     }
 
-    #[test]
-    fn repeated_saves_write_packs_and_keep_the_objects_of_a_part_few() -> Result<()> {
-        let dir = tempfile::tempdir().expect("a directory");
+    pub(in crate::origin) fn empty_image(dir: &std::path::Path) -> Result<BaseImage> {
         let index = BaseImageIndex {
             manifest: Manifest { format_version: 8, segment_pages: 1 << 20, omits_inherited_pages: false },
             base: None,
@@ -212,8 +208,13 @@ mod tests {
             published: None,
             inherited_from: None,
         };
-        let store = Store::create(dir.path().to_owned().into())?;
-        let image = BaseImage::from_index(store, None, (index, Lsn::ZERO), dir.path())?;
+        BaseImage::from_index(Store::create(dir.to_owned().into())?, None, (index, Lsn::ZERO), dir)
+    }
+
+    #[test]
+    fn repeated_saves_write_packs_and_keep_the_objects_of_a_part_few() -> Result<()> {
+        let dir = tempfile::tempdir().expect("a directory");
+        let image = empty_image(dir.path())?;
         let plan =
             RestorePlan::from_base_backup(ArchiveObjectName::default(), Lsn::MAX).with_packed_changes();
         let most_objects = MAX_OBJECTS_PER_PART + MAX_PACKS_PER_PART;

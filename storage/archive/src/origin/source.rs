@@ -8,6 +8,7 @@ use std::{fs, thread};
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 
+use super::part::PART_BYTES;
 use super::{BaseImage, BaseImageIndex, head};
 use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
@@ -173,6 +174,15 @@ impl BaseImageSource {
 
 fn list_pages_and_changes(store: &Store) -> Result<ArchiveCatalog> {
     store.list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])
+}
+
+impl Archive {
+    /// Whether the volume has more than `bytes` at the base backup or the checkpoint from which `plan` starts.
+    pub fn is_volume_larger_than(&self, plan: &RestorePlan, bytes: u64) -> bool {
+        let (base, part_count) = (plan.best_base_backup(), bytes / PART_BYTES);
+        let checkpoint = || BaseImageSource::new(self.store.clone(), &base).find_checkpoint(plan);
+        base.part > part_count || checkpoint().is_some_and(|(index, _)| index.parts.len() as u64 > part_count)
+    }
 }
 
 impl BaseImage {
