@@ -57,9 +57,7 @@ pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceClusterState
                 engine.txns().mark_slots_source_stopped(lsn)?;
                 instance.suspend_subscriptions()?;
             }
-            SourceClusterState::MayHaveAdvanced => {
-                engine.space().set_register(ControlRegister::NewTimelineFlag, 1)?
-            }
+            SourceClusterState::MayHaveAdvanced => record_new_timeline(&engine)?,
         }
         if matches!(source, SourceClusterState::Stopped(_))
             || engine.space().control_register_value(ControlRegister::NewTimelineFlag) != 0
@@ -79,6 +77,11 @@ pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceClusterState
         wait_until_all_records_durable(volume)
     };
     open().context("could not open the resulting volume")
+}
+
+/// Records that the volume's source may have later commits, for [`mark_replication_slots_if_branched`].
+pub(crate) fn record_new_timeline(engine: &Engine) -> Result<()> {
+    Ok(engine.space().set_register(ControlRegister::NewTimelineFlag, 1)?)
 }
 
 /// If this is the first writer since the volume was restored, cloned or rewound, marks the replication slots as
@@ -113,7 +116,7 @@ pub(crate) fn check_config_files(dir: &Path) -> Result<()> {
     }
 }
 
-fn wait_until_all_records_durable(volume: &Volume) -> Result<()> {
+pub(crate) fn wait_until_all_records_durable(volume: &Volume) -> Result<()> {
     let status = volume.status();
     if status.unacked_bytes > 0 {
         volume.wait_durable_blocking(Lsn::new(status.next_lsn.get() - 1))?;

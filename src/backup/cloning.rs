@@ -5,7 +5,7 @@
 pub(crate) mod multi_machine;
 
 use crate::backup::branch::{self, SourceClusterState};
-use crate::backup::offline::{self, NewVolume};
+use crate::backup::offline;
 use crate::backup::reservation::VolumeReservation;
 use crate::backup::restore::{self, RecoveryPoint, RecoveryTarget};
 use crate::datadir::config;
@@ -15,6 +15,7 @@ use crate::datadir::joining::{JoinOptions, Machine};
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{disk_space, shared_config};
 use crate::error::{Error, Result};
+use crate::instance::storage::NewVolume;
 use crate::progress;
 use parking_lot::Mutex;
 use redoubt_archive::{Archive, ArchiveListingSource, BaseImage, CachedBaseImage, RestorePlan};
@@ -265,18 +266,23 @@ pub(crate) fn create_volume(
     settings: &Settings,
     source: SourceClusterState,
 ) -> Result<()> {
-    let new = NewVolume { segment_pages: base_image.manifest().segment_pages, base_lsn: base_image.lsn() };
-    let page_count = pages_in_use(&base_image.read_page(PageId::new(0))?);
-    let initialize = |volume: &Volume| {
-        // A branch archives its log from the first record on, so the nodes must keep it until they have stopped.
-        let follower = volume.follow_log(0, || ());
-        follower.pin_read_floor(Lsn::ZERO);
-        base_image.initialize_clone(volume, page_count)?;
-        progress::mark_step("volume-filled");
+    offline::with_volume(dir, Some(volume_parameters(base_image)), settings, |volume| {
+        initialize_volume(base_image, volume)?;
         volume.attach_base_image(&base_image_opener(dir.path()))?;
-        branch::open_and_record_branch(volume, source).map(|()| follower)
-    };
-    offline::with_volume(dir, Some(new), settings, initialize).map(drop)
+        branch::open_and_record_branch(volume, source)
+    })
+}
+
+/// Returns the parameters of a volume that starts from `base_image`.
+pub(crate) fn volume_parameters(base_image: &BaseImage) -> NewVolume {
+    NewVolume { segment_pages: base_image.manifest().segment_pages, base_lsn: base_image.lsn() }
+}
+
+/// Makes a new volume a clone of `base_image`.
+pub(crate) fn initialize_volume(base_image: &BaseImage, volume: &Volume) -> Result<()> {
+    base_image.initialize_clone(volume, pages_in_use(&base_image.read_page(PageId::new(0))?))?;
+    progress::mark_step("volume-filled");
+    Ok(())
 }
 
 /// Returns a function that opens the origin of the clone in `dir` (the data shared with its parent), for

@@ -8,7 +8,7 @@ use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, disk_space, encryption, settings};
 use crate::error::Result;
 use crate::instance::node;
-use crate::instance::storage::NodeConnections;
+use crate::instance::storage::{NewVolume, NodeConnections};
 use crate::progress;
 use redoubt_archive::{Location, StopReason};
 use redoubt_client::Volume;
@@ -17,13 +17,6 @@ use redoubt_io::DirectoryLock;
 use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
 use std::path::Path;
-
-/// The parameters of a volume that is to be created.
-#[derive(Clone, Copy)]
-pub(crate) struct NewVolume {
-    pub(crate) segment_pages: u64,
-    pub(crate) base_lsn: Lsn,
-}
 
 /// Opens or creates the volume, passes it to `work`, and then stops the storage nodes.
 pub(crate) fn with_volume<T>(

@@ -3,12 +3,13 @@
 //! over the reservation.
 
 use crate::backup::cloning::multi_machine::BaseImageRecord;
-use crate::backup::offline::{self, NewVolume};
+use crate::backup::offline;
 use crate::backup::update_json;
 use crate::datadir::members::Cluster;
 use crate::datadir::registry::Registry;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
+use crate::instance::storage::NewVolume;
 use redoubt_archive::PgLsn;
 use redoubt_client::{MetadataStore, SegmentPlacement, Volume};
 use redoubt_page::Lsn;

@@ -3,7 +3,7 @@
 use crate::backup::archiving::{self, ENGINE_CLOCK_ZERO};
 use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::location;
-use crate::backup::offline::{self, NewVolume};
+use crate::backup::offline;
 use crate::backup::reservation::{self, ReservationPurpose, VolumeReservation};
 use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::join_token::JoinToken;
@@ -12,6 +12,7 @@ use crate::datadir::staging::{self, DOWNLOADS_DIR, StagingDirectory};
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{disk_space, shared_config};
 use crate::error::{Context, ErrorClass, Result};
+use crate::instance::storage::NewVolume;
 use crate::progress;
 use redoubt_archive::{
     Archive, ArchiveListingSource, ArchivedConfigFiles, Location, Manifest, PgLsn, RestorePlan,

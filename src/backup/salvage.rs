@@ -6,12 +6,13 @@
 use crate::backup::archiving::{ARCHIVED_CONFIG_FILES, ENGINE_CLOCK_ZERO};
 use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::cloning::BASE_IMAGE_DIR;
-use crate::backup::offline::{self, NewVolume};
+use crate::backup::offline;
 use crate::backup::restore::{self, RecoveryPoint};
 use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, disk_space, encryption, staging};
 use crate::error::{Context, Error, Result};
+use crate::instance::storage::NewVolume;
 use crate::progress;
 use redoubt_archive::{Manifest, PgLsn, Time, estimate_compressed_bytes, fill_volume};
 use redoubt_buffer::pages_in_use;

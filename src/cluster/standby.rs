@@ -7,7 +7,6 @@ mod replay;
 
 use super::restart;
 use crate::backup::branch::{self, SourceClusterState};
-use crate::backup::offline::NewVolume;
 use crate::backup::restore::{self, RecoveryPoint};
 use crate::backup::{cloning, reservation};
 use crate::datadir::directory::{self, ProcessMode};
@@ -18,6 +17,7 @@ use crate::datadir::requests::{self, RequestConnection};
 use crate::datadir::topology::{DataDirectory, PRIMARY_ARCHIVE_FILE};
 use crate::error::{Context, Error, Result};
 use crate::instance::server::{AdminCallbacks, BoundServer};
+use crate::instance::storage::NewVolume;
 use crate::{program, progress, signals};
 use follower::{ArchiveFollower, StopReason};
 use redoubt_archive::{Archive, BaseImage, Location, LogMirror, RestorePlan, Time};

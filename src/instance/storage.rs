@@ -10,13 +10,15 @@ use redoubt_client::{
     MetadataStore, NodeMessageReceiver, OpenOptions, ReadOnlyVolume, SegmentPlacement, Volume,
     VolumeParameters, WriterOptions,
 };
-use redoubt_embedded::{EmbeddedCluster, random_bytes};
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, random_bytes};
+use redoubt_io::BackendChoice;
 use redoubt_node::ShardHandle;
 use redoubt_page::Lsn;
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, NodeId, VolumeGeometry, VolumeId};
 use redoubt_quic::{MemberName, QuicTransport};
 use redoubt_session::settings::{Parameter, Settings};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,6 +38,13 @@ pub(crate) struct RunningStorage {
     pub(crate) stop_callback: Box<dyn FnOnce() -> Result<()> + Send>,
 }
 
+/// The parameters of a volume that is to be created.
+#[derive(Clone, Copy)]
+pub(crate) struct NewVolume {
+    pub(crate) segment_pages: u64,
+    pub(crate) base_lsn: Lsn,
+}
+
 pub(crate) fn open_embedded(
     start: &ServerOptions,
     found: &DirectoryState,
@@ -44,26 +53,50 @@ pub(crate) fn open_embedded(
     let dir = &start.directory;
     let device = settings::choose_io_method(settings)?;
     let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
-    let volume = directory::volume_dir(dir);
     let lock = (*found != DirectoryState::HasCluster)
         .then(|| directory::begin_server_initialization(start, ProcessMode::Embedded))
         .transpose()?;
     if *found == DirectoryState::HasCluster {
-        let _stopped = directory::lock(dir, &volume)?;
+        let _stopped = directory::lock(dir, &directory::volume_dir(dir))?;
         directory::upgrade_version_file(dir)?;
     } else {
         access_rules::apply_initial_option(start)?;
         options.copies = copies::configured_copies(dir, None)?;
     }
+    let storage = start_embedded(dir, found, options, &device);
+    // From here on, the volume's own lock keeps other processes out.
+    drop(lock);
+    storage
+}
+
+/// Creates an empty volume for a clone in a directory that is being initialised.
+pub(crate) fn create_embedded_clone(
+    dir: &Path,
+    new: NewVolume,
+    settings: &Settings,
+) -> Result<RunningStorage> {
+    let device = settings::choose_io_method(settings)?;
+    let options = EmbeddedOptions {
+        base_lsn: new.base_lsn,
+        copies: copies::configured_copies(dir, None)?,
+        ..settings::embedded_options(Some(new.segment_pages), settings, &device)?
+    };
+    start_embedded(dir, &DirectoryState::Unfinished, options, &device)
+}
+
+fn start_embedded(
+    dir: &Path,
+    found: &DirectoryState,
+    mut options: EmbeddedOptions,
+    device: &BackendChoice,
+) -> Result<RunningStorage> {
     options.shard_options.cipher = encryption::cipher_of(dir)?;
     let open =
         if *found == DirectoryState::HasCluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
-    let (volume, cluster) = match open(&volume, options) {
+    let (volume, cluster) = match open(&directory::volume_dir(dir), options) {
         Err(redoubt_embedded::ClusterError::Lock(_)) => return Err(Error::InUse(dir.into())),
         other => other.context(format!("directory \"{}\"", dir.display()))?,
     };
-    // From here on, the volume's own lock keeps other processes out.
-    drop(lock);
     tracing::info!(shards = options.shard_count, %device, "storage nodes are open");
     let zones = EmbeddedCluster::nodes_with_zones(volume.status().copies)
         .map(|(node, zone)| (node, char::from(b'a' + zone.get())))

@@ -2,6 +2,7 @@
 
 use super::writer::assemble_writer;
 use crate::admin;
+use crate::backup::branch::{record_new_timeline, wait_until_all_records_durable};
 use crate::cluster::writer_services::WriterServices;
 use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::error::{Error, Result};
@@ -30,31 +31,47 @@ pub(crate) fn run() -> Result<()> {
 
 fn build_and_serve(process: &Arc<ChildProcess>) -> Result<()> {
     let (start, build) = (&process.server_options(), process.spec.build.as_ref());
-    let origin = build.map(|build| build.create_clone(process, cluster::connect_to_socket)).transpose()?;
+    let new = build.map(|build| build.create_clone(process, cluster::connect_to_socket)).transpose()?;
+    let (new_origin, new_storage) = new.unzip();
     let found = directory::detect_state(&start.directory, ProcessMode::Embedded)?;
     if found != DirectoryState::HasCluster {
         return Err(Error::NoCluster(start.directory.clone()));
     }
     let front = BoundServer::bind(start, &found, "", 0, admin::ADMIN_SERVICES)?;
-    let storage = open_embedded(start, &found, &front.settings)?;
+    let storage = new_storage.map_or_else(|| open_embedded(start, &found, &front.settings), Ok)?;
     let (volume, nodes) = (storage.volume.clone(), storage.embedded_shards.clone());
     let (server, engine) = assemble_writer(start, &found, ProcessMode::Embedded, front, &volume)?;
+    if build.is_some() {
+        // The clone may be of an older format, whose catalogs have just been updated.
+        wait_until_all_records_durable(&volume)?;
+        server.instance.check_login_catalogs_readable()?;
+        record_new_timeline(&engine)?;
+    }
     let writing =
         WriterServices::start(storage, &engine, &server.instance, start, &process.socket_directory())?;
-    let history = History::start(process, &volume, &server.instance, cluster::connect_to_socket)?;
+    let start_history =
+        |opened| History::start(process, opened, &volume, &server.instance, cluster::connect_to_socket);
+    let opening_point = || OpeningPoint { lsn: volume.vdl().get(), unix_time_us: Time::now().0 };
+    let mut origin = new_origin.unwrap_or_default();
+    (origin.lsn, origin.opened) = (volume.base_image_lsn().unwrap_or_default().get(), process.spec.opened);
     if let Some(build) = build {
+        // An init script may write more log than the nodes can keep.
+        let history = if process.spec.serves_clients() { None } else { start_history(None)? };
         build.prepare(&server.instance)?;
         progress::mark_step("branch-prepared");
+        if !process.spec.serves_clients() {
+            server.instance.shut_down();
+            origin.opened = Some(opening_point());
+            drop(history);
+            writing.stop()?;
+            process.report(Ok(origin));
+            return Ok(());
+        }
+        wait_until_all_records_durable(&volume)?;
+        origin.opened = Some(opening_point());
     }
-    if let Some(mut origin) = origin.filter(|_| !process.serves_clients()) {
-        server.instance.shut_down();
-        origin.opened = Some(OpeningPoint { lsn: volume.vdl().get(), unix_time_us: Time::now().0 });
-        drop(history);
-        writing.stop()?;
-        process.report(Ok(origin));
-        return Ok(());
-    }
-    process.announce_ready(volume.base_image_lsn().unwrap_or_default().get())?;
+    let history = if origin.opened.is_some() { start_history(origin.opened)? } else { None };
+    process.announce_ready(origin)?;
     let ended = async {
         tokio::select! {
             () = signals::wait_for_stop_signal(false) => tracing::info!("stopping"),

@@ -5,8 +5,7 @@ use super::ConnectToSocketFn;
 use super::child::ChildProcess;
 use super::folder::Folder;
 use super::list::OriginSummary;
-use crate::backup::archiving::{ARCHIVER_SOCKET, ENGINE_CLOCK_ZERO};
-use crate::backup::branch::SourceClusterState;
+use crate::backup::archiving::{self, ARCHIVER_SOCKET, ENGINE_CLOCK_ZERO};
 use crate::backup::cloning::{self, FetchMode};
 use crate::backup::restore::RecoveryTarget;
 use crate::datadir::directory::{self, ProcessMode};
@@ -14,6 +13,8 @@ use crate::datadir::requests::RequestConnection;
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, settings};
 use crate::error::{Context, Error, Result};
+use crate::instance::storage::{RunningStorage, create_embedded_clone};
+use crate::progress;
 use redoubt_archive::{
     Archive, ArchiveError, ArchiveListingSource, ArchiveRequest, BaseImage, RestorePlan, RestoreTarget, Time,
 };
@@ -35,6 +36,8 @@ pub(crate) struct BuildSpec {
     pub(super) source: OriginSource,
     pub(super) init: Option<InitSpec>,
     pub(super) is_reset: bool,
+    /// Whether the process goes on to accept connections once the clone is built.
+    pub(super) serves_clients: bool,
 }
 
 /// Where a new clone's origin comes from.
@@ -56,13 +59,13 @@ pub(super) struct InitSpec {
 }
 
 impl BuildSpec {
-    /// Creates the clone's data directory. The folder is not in use before its build has been reported, so this needs
-    /// no staging.
+    /// Creates the clone's data directory, and returns its open volume. The folder is not in use before its build has
+    /// been reported, so this needs no staging.
     pub(crate) fn create_clone(
         &self,
         process: &ChildProcess,
         connect: ConnectToSocketFn,
-    ) -> Result<OriginSummary> {
+    ) -> Result<(OriginSummary, RunningStorage)> {
         let (folder, start) = (&process.spec.folder, process.server_options());
         drop(directory::begin_initialization(&start.directory)?);
         let data = DataDirectory::for_start(&start.directory, ProcessMode::Embedded)?;
@@ -72,7 +75,7 @@ impl BuildSpec {
             OriginSource::Archive { parent, is_branch, point } => {
                 let (mut archive, plan) = plan_clone(parent, point, connect)?;
                 archive.set_origin_directory(parent.join(cloning::BASE_IMAGE_DIR));
-                create_origin(process, &archive, &plan.with_packed_changes(), *is_branch)?
+                create_origin(process, &archive, &plan.for_branch(), *is_branch)?
             }
             OriginSource::Branch { folder: old, origin } => {
                 folder.share_hold_of(old)?;
@@ -80,9 +83,13 @@ impl BuildSpec {
             }
         };
         let settings = settings::load_settings(&start, true)?;
-        cloning::create_volume(&image, &data, &settings, SourceClusterState::MayHaveAdvanced)?;
+        let storage = create_embedded_clone(&start.directory, cloning::volume_parameters(&image), &settings)?;
+        progress::mark_step("volume-made");
+        // A branch archives its log from the first record on.
+        archiving::pin_unarchived_log(&storage.volume, &settings)?;
+        cloning::initialize_volume(&image, &storage.volume)?;
         directory::finish_initialization(&start.directory, ProcessMode::Embedded)?;
-        Ok(origin)
+        Ok((origin, storage))
     }
 
     /// Removes what a clone must not inherit, and runs the init script.

@@ -17,8 +17,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
@@ -29,6 +29,8 @@ pub(super) const CONTROL_SOCKET: &str = "ready";
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a process may take to end its sessions and flush its log. It then exits, as in a crash.
 const STOP_GRACE: Duration = Duration::from_secs(5);
+/// How long the process that has built a branch waits for the first login.
+const FIRST_LOGIN_WAIT: Duration = Duration::from_secs(5);
 
 /// What the parent tells a new process, as the first line of its standard input.
 #[derive(Serialize, Deserialize)]
@@ -36,24 +38,30 @@ pub(crate) struct ChildSpec {
     pub(super) folder: Folder,
     /// The branch's name, or `None` for a moment.
     pub(super) name: Option<String>,
-    pub(super) has_outside_access: bool,
+    pub(super) terms: ProcessTerms,
     pub(super) settings: Vec<String>,
     pub(super) cache_bytes: u64,
     /// The free disk space below which the process stops. `None` stands for the disk's margin.
     pub(super) disk_reserve_bytes: Option<u64>,
     /// Where the past of a branch begins, once it has been built.
-    pub(super) opened: Option<OpeningPoint>,
+    pub(crate) opened: Option<OpeningPoint>,
     /// Set if the folder has no clone yet.
     pub(crate) build: Option<BuildSpec>,
+}
+
+/// What a login expects of a process.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct ProcessTerms {
+    pub(super) has_outside_access: bool,
+    /// When the parent loaded its configuration. A process that has had a user keeps the settings that it has.
+    pub(super) config_load_time_us: i64,
 }
 
 /// A request to a running process.
 #[derive(Serialize, Deserialize)]
 pub(super) enum ControlRequest {
-    /// Asks for the LSN from which the clone starts. A process that has other rights than these stops instead.
-    Check {
-        has_outside_access: bool,
-    },
+    /// Asks for the LSN from which the clone starts. A process that does not meet the terms stops instead.
+    Check(ProcessTerms),
     Stop,
     /// Stops a process whose folder is about to be deleted.
     Discard,
@@ -67,9 +75,15 @@ pub(crate) struct ChildProcess {
     folder_handle: File,
     is_serving: AtomicBool,
     is_discarded: AtomicBool,
+    /// Whether a login has come in time. It is unset while the process that has built a branch waits for one.
+    has_had_user: OnceLock<bool>,
 }
 
 impl ChildSpec {
+    pub(crate) fn serves_clients(&self) -> bool {
+        self.build.as_ref().is_none_or(|build| build.serves_clients)
+    }
+
     pub(super) fn label(&self) -> String {
         self.name.as_ref().map_or("the moment".into(), |name| format!("branch \"{name}\""))
     }
@@ -83,7 +97,9 @@ impl ChildProcess {
         BufReader::new(&lifeline).read_line(&mut line)?;
         let spec: ChildSpec = serde_json::from_str(&line)?;
         match spec.name.clone() {
-            Some(name) => BranchMode::Branch { name, has_outside_access: spec.has_outside_access }.enter(),
+            Some(name) => {
+                BranchMode::Branch { name, has_outside_access: spec.terms.has_outside_access }.enter()
+            }
             None => BranchMode::Moment.enter(),
         }
         CachedBaseImage::set_strict_cache_limit(spec.cache_bytes);
@@ -91,8 +107,9 @@ impl ChildProcess {
         // When memory runs out, the kernel should kill a branch and not its parent.
         let _not_permitted = fs::write("/proc/self/oom_score_adj", "1000");
         let folder_handle = File::open(&spec.folder.0)?;
-        let (is_serving, is_discarded) = Default::default();
-        let process = Arc::new(Self { spec, lifeline, folder_handle, is_serving, is_discarded });
+        let (is_serving, is_discarded, has_had_user) = Default::default();
+        let process =
+            Arc::new(Self { spec, lifeline, folder_handle, is_serving, is_discarded, has_had_user });
         process.stop_if_disk_is_low();
         let (orphaned, watched) = (process.clone(), process.clone());
         signals::on_stdin_closed(move || orphaned.stop()).map_err(Error::ThreadSpawn)?;
@@ -107,12 +124,6 @@ impl ChildProcess {
             .spawn::<_, ()>(watch)
             .map_err(Error::ThreadSpawn)?;
         Ok(process)
-    }
-
-    /// Whether the process accepts connections once its clone is built. A branch is started anew, so that no memory of
-    /// its init script remains.
-    pub(crate) fn serves_clients(&self) -> bool {
-        self.spec.build.is_none() || self.spec.name.is_none()
     }
 
     /// Returns a short path to the folder, for its sockets.
@@ -131,14 +142,15 @@ impl ChildProcess {
     }
 
     /// Opens the control socket, and tells the parent that clients may connect.
-    pub(crate) fn announce_ready(self: &Arc<Self>, start_lsn: u64) -> Result<()> {
+    pub(crate) fn announce_ready(self: &Arc<Self>, origin: OriginSummary) -> Result<()> {
+        if self.spec.build.is_some() && self.spec.name.is_some() {
+            self.stop_unless_used_soon()?;
+        } else {
+            self.has_had_user.get_or_init(|| true);
+        }
         let process = self.clone();
         let handle = move |request, call: RequestConnection| match request {
-            ControlRequest::Check { has_outside_access }
-                if has_outside_access == process.spec.has_outside_access =>
-            {
-                call.respond(Ok(start_lsn));
-            }
+            ControlRequest::Check(terms) if process.accepts_user(terms) => call.respond(Ok(origin.lsn)),
             _ => {
                 process.is_discarded.fetch_or(matches!(request, ControlRequest::Discard), Ordering::SeqCst);
                 drop(call);
@@ -147,8 +159,29 @@ impl ChildProcess {
         };
         requests::serve(&self.spec.folder.0, CONTROL_SOCKET, handle)?;
         self.is_serving.store(true, Ordering::SeqCst);
-        self.report(Ok(OriginSummary { lsn: start_lsn, ..OriginSummary::default() }));
+        self.report(Ok(origin));
         Ok(())
+    }
+
+    fn accepts_user(&self, terms: ProcessTerms) -> bool {
+        let own = self.spec.terms;
+        terms.has_outside_access == own.has_outside_access
+            && *self.has_had_user.get_or_init(|| terms.config_load_time_us == own.config_load_time_us)
+    }
+
+    fn stop_unless_used_soon(self: &Arc<Self>) -> Result<()> {
+        let process = self.clone();
+        let wait = move || {
+            thread::park_timeout(FIRST_LOGIN_WAIT);
+            if !process.has_had_user.get_or_init(|| false) {
+                process.stop();
+            }
+        };
+        thread::Builder::new().name("redoubt-unused".into()).spawn(wait).map(drop).map_err(Error::ThreadSpawn)
+    }
+
+    pub(super) fn has_had_user(&self) -> bool {
+        self.has_had_user.get() == Some(&true)
     }
 
     /// Sends the parent the outcome of the start or of the build. It reads only the first report.
@@ -173,7 +206,7 @@ impl ChildProcess {
         let _absent = fs::remove_file(self.socket_directory().join(CONTROL_SOCKET));
     }
 
-    /// Ends the process. Only a branch that has had clients has anything to save.
+    /// Ends the process. Only a branch that accepts connections has anything to save.
     fn stop(&self) -> ! {
         self.refuse_new_users();
         if self.is_serving() && self.spec.name.is_some() {
@@ -190,7 +223,7 @@ impl ChildProcess {
         let Some(disk) = DiskSpace::measure(&self.socket_directory()) else { return };
         let mut reserve_bytes = self.spec.disk_reserve_bytes.unwrap_or(disk.margin_bytes);
         // A reset must be possible for the branch that has used up the space.
-        if self.spec.build.as_ref().is_some_and(|build| build.is_reset) {
+        if !self.is_serving() && self.spec.build.as_ref().is_some_and(|build| build.is_reset) {
             reserve_bytes /= 2;
         }
         if disk.free_bytes >= reserve_bytes {

@@ -1,7 +1,7 @@
 //! The folders under `DIR/branches`, and the file locks by which the instances of a machine share them. The README
 //! describes the locks.
 
-use super::child::{CONTROL_SOCKET, ControlRequest};
+use super::child::{CONTROL_SOCKET, ControlRequest, ProcessTerms};
 use super::{HISTORY_DIR, poll};
 use crate::backup::location::directory_identity;
 use crate::datadir::origin::BASE_IMAGE_DIR;
@@ -354,12 +354,11 @@ impl Folder {
             .unwrap_or_default()
     }
 
-    /// Returns the LSN from which the clone starts, if its process accepts connections. A process whose outside access
-    /// differs stops instead.
-    pub(super) fn check_process(&self, has_outside_access: bool) -> Result<Option<u64>> {
-        let ask = |call: RequestConnection| {
-            call.request(&ControlRequest::Check { has_outside_access }, Some(HUNG_AFTER)).ok()
-        };
+    /// Returns the LSN from which the clone starts, if its process accepts connections. A process that does not meet the
+    /// terms stops instead.
+    pub(super) fn check_process(&self, terms: ProcessTerms) -> Result<Option<u64>> {
+        let ask =
+            |call: RequestConnection| call.request(&ControlRequest::Check(terms), Some(HUNG_AFTER)).ok();
         Ok(self.connect_to_process()?.map(RequestConnection::from).and_then(ask))
     }
 

@@ -2,6 +2,7 @@
 
 use super::ConnectToSocketFn;
 use super::child::ChildProcess;
+use super::list::OpeningPoint;
 use super::manager::Manager;
 use crate::backup::archiving::{self, ARCHIVER_SOCKET};
 use crate::datadir::requests::{self, RequestConnection};
@@ -23,28 +24,29 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Starts to archive a branch's log, and unless it is being built, lets its sessions read the past. A moment has no
-    /// history. Nothing here waits for the disk.
+    /// Starts to archive a branch's log. Once the branch is `opened`, its sessions can also read the past. A moment has
+    /// no history. Nothing here waits for the disk.
     pub(crate) fn start(
         process: &Arc<ChildProcess>,
+        opened: Option<OpeningPoint>,
         volume: &Volume,
         instance: &Arc<Instance>,
         connect: ConnectToSocketFn,
     ) -> Result<Option<Self>> {
         let (spec, data) = (&process.spec, process.spec.folder.data_dir());
-        if spec.name.is_none() || spec.opened.is_none() && spec.build.is_none() {
+        if spec.name.is_none() {
             return Ok(None);
         }
         let origin = BranchOrigin {
             directory: spec.folder.origin_dir(),
             lsn: volume.base_image_lsn().ok_or("the branch has no origin")?,
-            opened: spec.opened.map(|at| PointInTime { lsn: Lsn::new(at.lsn), time: Time(at.unix_time_us) }),
+            opened: opened.map(|at| PointInTime { lsn: Lsn::new(at.lsn), time: Time(at.unix_time_us) }),
             disk_reserve_bytes: spec.disk_reserve_bytes,
         };
         instance.set_archiver(Box::new(NoBackups(volume.clone())));
         let settings = instance.settings();
         let archiver = archiving::spawn_archiver(volume, &data, Some(origin), move || settings.clone())?;
-        if spec.build.is_some() {
+        if opened.is_none() {
             return Ok(Some(Self { process: process.clone(), archiver, manager: None }));
         }
         let asked = archiver.clone();
@@ -65,7 +67,7 @@ impl Drop for History {
         self.manager.iter().for_each(|manager| manager.children.end_all());
         // Somebody may be waiting for this process, and the volume keeps the unarchived log for the next one. But that
         // log would grow if all of a branch's processes were brief.
-        let is_kept = self.process.is_serving() && !self.process.is_discarded();
+        let is_kept = self.process.has_had_user() && !self.process.is_discarded();
         let must_archive = is_kept && self.archiver.progress().archived_up_to.lsn == Lsn::ZERO;
         self.archiver.stop(if must_archive { StopReason::ShutdownRequested } else { StopReason::Handover });
     }

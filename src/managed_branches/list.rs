@@ -44,7 +44,7 @@ pub(super) struct BranchRecord {
 /// The state of the parent from which a clone starts.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OriginSummary {
-    pub(super) lsn: u64,
+    pub(crate) lsn: u64,
     /// The size of the base backup that the clone holds in the archive, or 0 if it has had links to the objects from the start.
     pub(super) held_bytes: u64,
     /// The end of a branch's preparation, which its builder reports.

@@ -1,7 +1,7 @@
 //! The operations on branches that start processes, and the limits on those.
 
 use super::building::{BuildSpec, InitSpec, OriginSource};
-use super::child::{ChildSpec, PORT};
+use super::child::{ChildSpec, PORT, ProcessTerms};
 use super::failure::to_sql_error;
 use super::folder::{Folder, FolderKind, Folders, Lease};
 use super::list::{self, BranchList, BranchRecord, FolderId, OriginSummary, sql_error};
@@ -166,7 +166,7 @@ impl Manager {
         })?;
         let Some(folder) = self.store.folder(list.get_mut(name)?.folder) else { return Ok(()) };
         let _start = folder.lock_start_if_it_exists(Duration::MAX, check)?;
-        match folder.check_process(is_allowed)? {
+        match folder.check_process(self.process_terms(is_allowed)?)? {
             Some(_) => Ok(()),
             None => folder.stop_process(check),
         }
@@ -191,7 +191,7 @@ impl Manager {
                 }
                 let mut spec = self.child_spec(&folder, Some(name), has_outside_access, None)?;
                 spec.opened = record.origin.opened;
-                self.run_child(&spec, LOGIN_SLOT_WAIT, check).map(Some)
+                self.run_child(spec, LOGIN_SLOT_WAIT, check).map(Some)
             })
         };
         Ok(poll(Duration::MAX, check, attempt)?.expect("the wait has no limit"))
@@ -211,7 +211,7 @@ impl Manager {
                 folder.wait_for_exit(check)?;
                 folders.discard_data(&folder)?;
                 let build = self.build_spec(self.archive_source(point)?, None, 0, false)?;
-                self.run_child(&self.child_spec(&folder, None, false, Some(build))?, BUILD_SLOT_WAIT, check)
+                self.run_child(self.child_spec(&folder, None, false, Some(build))?, BUILD_SLOT_WAIT, check)
                     .map(Some)
             })
         };
@@ -227,7 +227,7 @@ impl Manager {
         start: impl FnOnce() -> Result<Option<OriginSummary>>,
     ) -> Result<Option<BranchEndpoint>> {
         let Some(lease) = folder.try_lease()? else { return Ok(None) };
-        let running = || folder.check_process(has_outside_access);
+        let running = || folder.check_process(self.process_terms(has_outside_access)?);
         let mut start_lsn = running()?;
         if start_lsn.is_none()
             && let Some(_start) = folder.try_lock_start()?
@@ -288,8 +288,7 @@ impl Manager {
                 folder.write_init_script(&init.script, &self.store.directory)?;
             }
             let spec = self.child_spec(&folder, Some(name), has_outside_access, Some(build))?;
-            let origin = self.run_child(&spec, BUILD_SLOT_WAIT, check)?;
-            folder.wait_for_exit(check)?;
+            let origin = self.run_child(spec, BUILD_SLOT_WAIT, check)?;
             progress::mark_step("branch-built");
             self.store.update(|list| list.claim(id).and_then(|()| commit(list, id, origin)))
         };
@@ -306,7 +305,7 @@ impl Manager {
     /// first. The caller holds the folder's lease and its start lock.
     fn run_child(
         &self,
-        spec: &ChildSpec,
+        mut spec: ChildSpec,
         wait: Duration,
         check: InterruptCheck<'_>,
     ) -> Result<OriginSummary> {
@@ -329,9 +328,11 @@ impl Manager {
                     running_count -= 1;
                 }
             }
-            if running_count < slot_count { spec.folder.try_lock_running() } else { Ok(None) }
+            let lock = if running_count < slot_count { spec.folder.try_lock_running()? } else { None };
+            Ok(lock.map(|lock| (lock, running_count < limit)))
         };
-        let Some(running_lock) = poll(if slot_count == 0 { Duration::ZERO } else { wait }, check, take_slot)?
+        let Some((running_lock, is_within_limit)) =
+            poll(if slot_count == 0 { Duration::ZERO } else { wait }, check, take_slot)?
         else {
             let error =
                 PgError::new(code::CONFIGURATION_LIMIT_EXCEEDED, format!("too many {what} are in use"));
@@ -339,7 +340,18 @@ impl Manager {
                 .hint(format!("Try again later, or raise {} ({limit}).", parameter.definition().name))
                 .into());
         };
-        self.children.run(spec, running_lock, check)
+        if let Some(build) = &mut spec.build {
+            build.serves_clients &= is_within_limit;
+        }
+        let origin = self.children.run(&spec, running_lock, check)?;
+        if !spec.serves_clients() {
+            spec.folder.wait_for_exit(check)?;
+        }
+        Ok(origin)
+    }
+
+    fn process_terms(&self, has_outside_access: bool) -> Result<ProcessTerms> {
+        Ok(ProcessTerms { has_outside_access, config_load_time_us: self.instance()?.config_load_time_us() })
     }
 
     fn child_spec(
@@ -349,11 +361,12 @@ impl Manager {
         has_outside_access: bool,
         build: Option<BuildSpec>,
     ) -> Result<ChildSpec> {
-        let parent = self.settings()?;
+        // The time of loading is read first, so that the settings are never older.
+        let (terms, parent) = (self.process_terms(has_outside_access)?, self.settings()?);
         Ok(ChildSpec {
             folder: folder.clone(),
             name: name.map(String::from),
-            has_outside_access,
+            terms,
             settings: settings::for_child(&parent),
             cache_bytes: (parent.int(Parameter::BranchCacheSize) as u64) << 10,
             disk_reserve_bytes: u64::try_from(parent.int(Parameter::BranchDiskReserve))
@@ -374,7 +387,9 @@ impl Manager {
         let with_roles = |script| -> Result<_> {
             Ok(InitSpec { script, owner, roles: self.instance()?.describe_roles()? })
         };
-        Ok(BuildSpec { source, init: script.map(with_roles).transpose()?, is_reset })
+        // After an init script the branch is started anew, so that no unmasked value remains in memory.
+        let serves_clients = script.is_none();
+        Ok(BuildSpec { source, init: script.map(with_roles).transpose()?, is_reset, serves_clients })
     }
 
     fn archive_source(&self, point: &BranchPoint) -> Result<OriginSource> {

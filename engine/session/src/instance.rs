@@ -358,7 +358,7 @@ impl Instance {
     }
 
     /// When the configuration was last loaded, in microseconds since 2000-01-01 UTC.
-    pub(crate) fn config_load_time_us(&self) -> i64 {
+    pub fn config_load_time_us(&self) -> i64 {
         self.config_reloaded_at_us.load(Ordering::Relaxed).max(self.started_us)
     }
 

@@ -4,7 +4,6 @@
 
 use super::{BASE_IMAGE_DIR, CloneState};
 use crate::backup::branch::{self, SourceClusterState};
-use crate::backup::offline::NewVolume;
 use crate::backup::reservation::{self, VolumeReservation};
 use crate::backup::{archiving, restore};
 use crate::datadir::joining::Machine;
@@ -12,6 +11,7 @@ use crate::datadir::members::Cluster;
 use crate::datadir::shared_config;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
+use crate::instance::storage::NewVolume;
 use crate::progress;
 use redoubt_archive::{
     Archive, ArchiveListingSource, BaseImage, ObjectKind, RestoreTarget, RetentionHoldRef,

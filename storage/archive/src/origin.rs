@@ -413,6 +413,8 @@ impl BaseImage {
         let (state, consistent) =
             (&mut *self.state.lock(), plan.map_or(Lsn::ZERO, |plan| plan.best_base_backup().upto_lsn));
         let is_beyond = |cpl, committed| plan.is_some_and(|plan| plan.is_beyond_target(cpl, committed));
+        // Recognising a commit takes its page, which must then be kept current.
+        let tracks_commits = plan.is_none_or(|plan| !plan.is_for_branch);
         for mtr in records_above_lsn(name, content, state.lsn)?
             .split_inclusive(|record| record.header().flags.is_cpl())
         {
@@ -421,7 +423,7 @@ impl BaseImage {
             for record in mtr.iter().filter(|_| cpl > consistent && marked.is_none()) {
                 if let Some((kind, time)) = commit_time(record)
                     && (is_beyond(cpl, Some(time))
-                        || name.time.duration_since(time).as_secs() < MAX_COMMIT_AGE_S)
+                        || tracks_commits && name.time.duration_since(time).as_secs() < MAX_COMMIT_AGE_S)
                 {
                     self.unpack_part(state, record.page_id().get() / PAGES_PER_BACKUP_PART)?;
                     committed = committed

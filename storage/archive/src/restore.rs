@@ -63,7 +63,7 @@ pub struct RestorePlan {
     /// The object that holds the configuration files.
     pub(crate) config_files_object: Option<ArchiveObjectName>,
     pub(crate) is_on_demand: bool,
-    pub(crate) packs_changes: bool,
+    pub(crate) is_for_branch: bool,
 }
 
 impl RestorePlan {
@@ -76,7 +76,7 @@ impl RestorePlan {
             stop_after_lsn_and_time: None,
             config_files_object: None,
             is_on_demand: false,
-            packs_changes: false,
+            is_for_branch: false,
         }
     }
 
@@ -98,10 +98,11 @@ impl RestorePlan {
         Self { is_on_demand, ..self }
     }
 
-    /// Makes a new origin store the few changes of many parts together, in a few objects. That is quicker and smaller.
-    /// Such an origin must never be advanced or fetched, and releases up to 0.6.0 cannot read it.
-    pub fn with_packed_changes(self) -> Self {
-        Self { packs_changes: true, ..self }
+    /// Plans the origin of a branch, which is quicker to make and smaller. It stores the few changes of many parts
+    /// together, and does not know the time of its last commit. It must never be advanced or fetched, and releases up to
+    /// 0.6.0 cannot read it.
+    pub fn for_branch(self) -> Self {
+        Self { is_for_branch: true, ..self }
     }
 }
 
@@ -242,7 +243,7 @@ impl Archive {
             stop_after_lsn_and_time: timed.map(|(from, until)| (from.lsn, until)),
             config_files_object,
             is_on_demand: false,
-            packs_changes: false,
+            is_for_branch: false,
         })
     }
 

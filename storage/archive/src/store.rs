@@ -308,7 +308,7 @@ impl Store {
             _ => {
                 let object = self.read(name)?;
                 verified_payload(name, &object)?;
-                to.write(name, object)
+                to.write(name, object).and_then(|()| to.flush_folder(name.kind))
             }
         };
         parallel_map(names, copy).collect()
@@ -316,6 +316,16 @@ impl Store {
 
     /// Writes an object, and returns its stored size.
     pub(crate) fn put(&self, name: &ArchiveObjectName, content: &[u8]) -> Result<u64> {
+        let object_bytes = self.put_without_flushing_folder(name, content)?;
+        self.flush_folder(name.kind).map(|()| object_bytes)
+    }
+
+    /// Like [`Self::put`], for one of many objects. A crash may lose it until [`Self::flush_folder`] has returned.
+    pub(crate) fn put_without_flushing_folder(
+        &self,
+        name: &ArchiveObjectName,
+        content: &[u8],
+    ) -> Result<u64> {
         let packed = zstd::bulk::compress(content, 1).map_err(|error| self.location.store_error(error))?;
         let path = name.to_string();
         let (magic, stored) = match redoubt_crypto::is_encryption_enabled() {
@@ -454,8 +464,7 @@ impl Store {
             let staged = ObjectPath::from(format!("{STAGING_FOLDER}/{}", path.as_ref().replace('/', "-")));
             self.block_on(self.objects.put(&staged, object.into()))?;
             self.flush_file(&root.join(staged.as_ref()))?;
-            self.block_on(self.objects.rename(&staged, &path))?;
-            File::open(folder)?.sync_all()
+            Ok(self.block_on(self.objects.rename(&staged, &path))?)
         };
         write().map_err(|error| self.location.store_error(error))
     }

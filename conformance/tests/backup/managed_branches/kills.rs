@@ -152,6 +152,16 @@ fn a_kill_at_each_step_of_a_create_is_survived() {
 }
 
 #[test]
+fn a_kill_while_the_builder_accepts_connections_is_survived() {
+    let mut fixture = Fixture::new();
+    for (step, rows) in [("branch-built", None), ("branch-listed", Some("1"))] {
+        fixture.kill_at(step, "SELECT redoubt_create_branch('b')");
+        fixture.check(step, rows);
+    }
+    assert_eq!(query(fixture.server(), "b", &format!("{ROWS} FOR SYSTEM_TIME AS OF now()")), "1");
+}
+
+#[test]
 fn a_kill_at_each_step_of_a_reset_is_survived() {
     let mut fixture = Fixture::new();
     fixture.server().psql(CREATE);

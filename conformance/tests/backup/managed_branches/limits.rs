@@ -26,6 +26,38 @@ fn an_idle_branch_makes_room_and_a_busy_one_does_not() {
 }
 
 #[test]
+fn the_process_that_builds_a_branch_serves_a_prompt_login() {
+    let home = DataDir::new("prompt");
+    let (server, dir) = (start_parent(&home, &[]), &home.0);
+    branch(dir, &["create", "b"]);
+    // On a slow machine the process may stop before the login.
+    let keeps_its_process = |_| {
+        branch(dir, &["reset", "b"]);
+        let builders = process_ids(dir);
+        assert_eq!(query(&server, "b", ROWS), "1");
+        process_ids(dir).iter().any(|id| builders.contains(id))
+    };
+    assert!((0..5).any(keeps_its_process));
+
+    branch(dir, &["reset", "b"]);
+    set_and_reload(&server, "work_mem", "9MB");
+    assert_eq!(query(&server, "b", "SHOW work_mem"), "9MB");
+    set_and_reload(&server, "work_mem", "10MB");
+    assert_eq!(query(&server, "b", "SHOW work_mem"), "9MB");
+}
+
+#[test]
+fn a_reset_leaves_no_more_processes_than_the_limit() {
+    let home = DataDir::new("reset-limit");
+    let (server, dir) = (start_parent(&home, &["redoubt.max_running_branches=1"]), &home.0);
+    ["a", "b"].into_iter().for_each(|name| branch(dir, &["create", name]));
+    let _session = open_session(&server, "b");
+    branch(dir, &["reset", "a"]);
+    assert_eq!(states(dir), "a:idle b:running");
+    assert_refused(try_query(&server, "a", ROWS), "redoubt.max_running_branches");
+}
+
+#[test]
 fn a_hung_branch_is_killed_by_a_login_a_drop_and_a_stop() {
     let home = DataDir::new("hung");
     let (server, dir) = (start_parent(&home, &[]), &home.0);
@@ -36,6 +68,7 @@ fn a_hung_branch_is_killed_by_a_login_a_drop_and_a_stop() {
     };
     ["a", "b"].into_iter().for_each(|name| branch(dir, &["create", name]));
     query(&server, "a", "INSERT INTO t VALUES (2)");
+    wait_until("the unused branch stops", || states(dir) == "a:running b:idle");
     hang();
     assert_eq!(query(&server, "a", ROWS), "1,2");
     hang();
@@ -109,7 +142,7 @@ fn an_expired_branch_ends_its_sessions_and_frees_its_name() {
     assert!([3, 10, 60].iter().any(has_session));
     assert_refused(try_query(&server, "b", ROWS), "does not exist");
     wait_until("its files go", || folder_count(dir) == 1);
-    assert_eq!(states(dir), "kept:idle");
+    wait_until("the other branch stops", || states(dir) == "kept:idle");
     branch(dir, &["create", "b"]);
 }
 
@@ -135,6 +168,7 @@ fn concurrent_logins_start_one_process() {
     let home = DataDir::new("crowd");
     let (server, dir) = (start_parent(&home, &[]), &home.0);
     branch(dir, &["create", "b"]);
+    wait_until("the unused branch stops", || process_ids(dir).is_empty());
     let moment = server.psql("SELECT pg_switch_wal()");
     std::thread::scope(|scope| {
         for name in ["b", &moment].repeat(5) {

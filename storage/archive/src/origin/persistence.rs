@@ -27,7 +27,7 @@ const MAX_PACKS_PER_PART: usize = 8;
 impl BaseImage {
     /// Saves a new point-in-time image on its way to the target of its plan, or at that target.
     pub(super) fn save_as_planned(&self, plan: &RestorePlan) -> Result<()> {
-        if plan.packs_changes {
+        if plan.is_for_branch {
             self.write_packs()?;
         }
         self.save()
@@ -61,8 +61,13 @@ impl BaseImage {
             time,
             ..ArchiveObjectName::default()
         };
-        parallel_map(&packs, |pack| self.store.put(&name_of(pack), &pack.1).map(drop))
-            .collect::<Result<()>>()?;
+        parallel_map(&packs, |pack| {
+            self.store.put_without_flushing_folder(&name_of(pack), &pack.1).map(drop)
+        })
+        .collect::<Result<()>>()?;
+        if !packs.is_empty() {
+            self.store.flush_folder(ObjectKind::Changes)?;
+        }
         for pack in &packs {
             for part in &pack.0 {
                 state.unsaved_records.remove(part);
@@ -112,6 +117,10 @@ impl BaseImage {
             Ok((*part, self.save_page_range(ArchiveObjectName { part: *part, ..name }, objects)?))
         };
         let saved = parallel_map(&changed, save).collect::<Result<Vec<_>>>()?;
+        let new_objects = saved.iter().filter_map(|(_, objects)| objects.last());
+        for kind in BTreeSet::from_iter(new_objects.map(|object| object.kind)) {
+            self.store.flush_folder(kind)?;
+        }
         index.parts.extend(saved);
         let name = ArchiveObjectName {
             serial: index.last_commit_us.max(index.last_change_us).unwrap_or(0).max(0).cast_unsigned(),
@@ -147,7 +156,7 @@ impl BaseImage {
             content = [self.read_objects(&newer)?.concat(), content].concat();
         }
         let name = ArchiveObjectName { kind, serial: content.len() as u64, ..name };
-        self.store.put(&name, &content)?;
+        self.store.put_without_flushing_folder(&name, &content)?;
         objects.push(name);
         Ok(objects)
     }
@@ -215,8 +224,7 @@ pub(super) mod tests {
     fn repeated_saves_write_packs_and_keep_the_objects_of_a_part_few() -> Result<()> {
         let dir = tempfile::tempdir().expect("a directory");
         let image = empty_image(dir.path())?;
-        let plan =
-            RestorePlan::from_base_backup(ArchiveObjectName::default(), Lsn::MAX).with_packed_changes();
+        let plan = RestorePlan::from_base_backup(ArchiveObjectName::default(), Lsn::MAX).for_branch();
         let most_objects = MAX_OBJECTS_PER_PART + MAX_PACKS_PER_PART;
         for round in 0..2 * most_objects {
             change_every_part(&image, round as u64);

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use super::Store;
 use crate::catalog::ArchiveCatalog;
 use crate::error::Result;
-use crate::name::ArchiveObjectName;
+use crate::name::{ArchiveObjectName, ObjectKind};
 
 impl Store {
     /// Makes the store drop its files from the kernel's page cache after use. Meant for the writer's background work,
@@ -42,6 +42,12 @@ impl Store {
         };
         let missing: io::Result<_> = names.into_iter().filter_map(if_missing).collect();
         missing.map_err(|error| self.location.store_error(error))
+    }
+
+    /// Makes the names of the objects of one kind durable. The store must have such an object.
+    pub(crate) fn flush_folder(&self, kind: ObjectKind) -> Result<()> {
+        let flush = |root: &Path| File::open(root.join(kind.folder()))?.sync_all();
+        self.location.directory().map_or(Ok(()), flush).map_err(|error| self.location.store_error(error))
     }
 
     pub(super) fn flush_file(&self, path: &Path) -> io::Result<()> {
