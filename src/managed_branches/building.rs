@@ -27,9 +27,6 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The largest volume whose clone waits for its links. There are up to 16 objects for every 4 MB.
-const MAX_BYTES_TO_LINK_AT_ONCE: u64 = 256 << 20;
-
 /// How to build a clone.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BuildSpec {
@@ -148,8 +145,7 @@ fn create_origin(
     let folder = &process.spec.folder;
     let can_link = folder.can_link_to(archive.location());
     // A branch's archive goes with the branch, and a hold could not be released then.
-    let links_at_once =
-        can_link && (is_branch_archive || !archive.is_volume_larger_than(plan, MAX_BYTES_TO_LINK_AT_ONCE));
+    let links_at_once = can_link && (is_branch_archive || archive.is_volume_small(plan));
     let mode = if links_at_once { FetchMode::LinkOrCopy } else { FetchMode::OnDemand };
     let image = cloning::create_origin(archive, plan, mode, &folder.data_dir())?;
     let mut origin = OriginSummary { lsn: image.lsn().get(), ..OriginSummary::default() };

@@ -4,6 +4,7 @@
 mod history;
 mod kills;
 mod limits;
+mod recent;
 mod survival;
 
 use crate::{DataDir, run_redoubt, start, wait_until};

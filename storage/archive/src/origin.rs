@@ -7,6 +7,7 @@ pub(crate) mod head;
 mod part;
 mod persistence;
 pub(crate) mod published;
+mod recent;
 mod source;
 mod verification;
 
@@ -30,7 +31,7 @@ use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 use crate::store::Store;
 use crate::times::{timestamp_record_time, updated_last_commit_time};
 pub use cache::CachedBaseImage;
-use part::PartContent;
+use part::{PART_BYTES, PartContent};
 use published::PublishedBaseImage;
 use source::BaseImageSource;
 pub use source::RetentionHoldRef;
@@ -108,6 +109,10 @@ impl BaseImageIndex {
 
     fn objects(&self) -> impl Iterator<Item = ArchiveObjectName> {
         self.parts.values().flatten().copied()
+    }
+
+    fn volume_bytes(&self) -> u64 {
+        self.parts.len() as u64 * PART_BYTES
     }
 
     /// Returns the newest index in a store, and its LSN.
@@ -237,11 +242,18 @@ impl BaseImage {
             Store::create(directory.to_owned().into())?,
             BaseImageSource::new(archive.store.clone(), &plan.best_base_backup()),
         );
-        let checkpoint = if uses_page_sorted_log { source.find_checkpoint(plan) } else { None };
-        let start = checkpoint
+        let find_sorted = || {
+            recent::link_recent_image(archive, &source, plan, &store).or_else(|| source.find_checkpoint(plan))
+        };
+        let start = uses_page_sorted_log
+            .then(find_sorted)
+            .flatten()
             .map_or_else(|| BaseImageIndex::from_base_backup(&archive.store, plan.best_base_backup()), Ok)?;
+        let linked = store.list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?;
         // A backtrack needs no check, because it reads all required pages before relying on them.
-        let objects = plan.is_on_demand.then(|| Vec::from_iter(start.0.objects()));
+        let objects = plan
+            .is_on_demand
+            .then(|| Vec::from_iter(start.0.objects().filter(|name| !linked.contains(name))));
         let base_image = Self::from_archived_index(archive, store, Some(source), start, directory)?;
         let check = || {
             let mut checked = base_image.source.iter().zip(&objects);
@@ -420,7 +432,8 @@ impl BaseImage {
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
             let marked = timestamp_record_time(mtr, commit_time).filter(|_| cpl > consistent);
-            for record in mtr.iter().filter(|_| cpl > consistent && marked.is_none()) {
+            let may_matter = tracks_commits || is_beyond(cpl, Some(Time(i64::MAX)));
+            for record in mtr.iter().filter(|_| may_matter && cpl > consistent && marked.is_none()) {
                 if let Some((kind, time)) = commit_time(record)
                     && (is_beyond(cpl, Some(time))
                         || tracks_commits && name.time.duration_since(time).as_secs() < MAX_COMMIT_AGE_S)
@@ -452,11 +465,7 @@ impl BaseImage {
 
     fn assemble_current_part(&self, state: &BaseImageState, part: u64) -> Result<Vec<Page>> {
         let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
-        self.build_pages_of_part(
-            part,
-            objects,
-            state.unsaved_records.get(&part).map_or(&[][..], Vec::as_slice),
-        )
+        self.build_pages_of_part(part, objects, state.unsaved_records.get(&part).cloned().unwrap_or_default())
     }
 
     fn unpack_part(&self, state: &mut BaseImageState, part: u64) -> Result<()> {
@@ -473,11 +482,11 @@ impl BaseImage {
         &self,
         part: u64,
         objects: &[ArchiveObjectName],
-        unsaved: &[u8],
+        unsaved: Vec<u8>,
     ) -> Result<Vec<Page>> {
         let mut content = self.read_part_content(part, objects)?;
         let name = ArchiveObjectName { kind: ObjectKind::Changes, part, ..ArchiveObjectName::default() };
-        content.push(name, unsaved.to_vec())?;
+        content.push(name, unsaved)?;
         content.build_pages().collect()
     }
 

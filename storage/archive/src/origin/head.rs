@@ -7,12 +7,13 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use redoubt_page::records;
 
 use super::source::BaseImageSource;
-use super::{BaseImage, BaseImageIndex, published};
+use super::{BaseImage, BaseImageIndex, published, recent};
 use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result};
@@ -44,6 +45,10 @@ const PAGE_SORTED_LOG_BUDGET_DIVISOR: u64 = 4;
 /// The total size of the heads (copies of the log, sorted by page) is checked each time this many checkpoints of them
 /// have been saved.
 const CHECKPOINTS_PER_PAGE_SORTED_LOG_SIZE_CHECK: usize = 8;
+/// How many times the recent image is due between two checkpoints.
+const RECENT_IMAGE_STEPS: u64 = 4;
+/// The least time from one update to that of the recent image. During a bulk load the next checkpoint is due before.
+const RECENT_IMAGE_PAUSE: Duration = Duration::from_secs(4);
 /// The approximate compression ratio of archived log objects.
 const LOG_COMPRESSION_RATIO: u64 = 4;
 
@@ -108,6 +113,8 @@ pub(crate) struct PageSortedLogUpdater {
     /// The damaged objects found in the archive's page-sorted copies of the log, each with the base backup that its
     /// copy starts from. The next update first removes those copies.
     damaged_objects: Vec<(ArchiveObjectName, ArchiveObjectName)>,
+    /// When the last update began, also one of only the recent image, and `bytes_archived_since_update` then.
+    last_start: (Instant, u64),
     update_thread: Option<JoinHandle<()>>,
 }
 
@@ -125,6 +132,7 @@ impl PageSortedLogUpdater {
             changed_page_ranges: BTreeSet::new(),
             base_backups: None,
             damaged_objects: Vec::new(),
+            last_start: (Instant::now(), 0),
             update_thread: None,
         }
     }
@@ -169,6 +177,10 @@ impl PageSortedLogUpdater {
         let (is_due, has_other_bases) =
             (self.bytes_archived_since_update >= due_bytes, self.base_backups.as_ref() != Some(&bases));
         if !is_due && !has_other_bases && self.damaged_objects.is_empty() {
+            if !are_writers_waiting && self.is_recent_image_due(lag_bytes) {
+                let commit_time = self.commit_time;
+                self.spawn_update(catalog, move |archive| recent::advance(archive, commit_time));
+            }
             return;
         }
         let next = PageSortedLogUpdate {
@@ -180,23 +192,43 @@ impl PageSortedLogUpdater {
             max_total_bytes: planned_archive_bytes / PAGE_SORTED_LOG_BUDGET_DIVISOR,
             is_size_check_due: has_other_bases && self.base_backups.is_some(),
         };
+        self.base_backups = Some(bases);
+        if is_due {
+            self.bytes_archived_since_update = 0;
+            self.changed_page_ranges.clear();
+        }
+        self.spawn_update(catalog, move |archive| {
+            next.run(archive).and(recent::remove_all(archive.location()))
+        });
+    }
+
+    /// A bucket has no recent image, because its requests cost money. Nor has a branch, which has no branches.
+    fn is_recent_image_due(&self, lag_bytes: u64) -> bool {
+        let (began, bytes) = self.last_start;
+        self.archive.directory().is_some()
+            && self.origin_directory.is_none()
+            && self.bytes_archived_since_update - bytes >= lag_bytes / RECENT_IMAGE_STEPS
+            && began.elapsed() >= RECENT_IMAGE_PAUSE
+    }
+
+    fn spawn_update(
+        &mut self,
+        catalog: &ArchiveCatalog,
+        update: impl FnOnce(&Archive) -> Result<()> + Send + 'static,
+    ) {
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
         let origin_directory = self.origin_directory.clone();
         let work = move || {
             lower_thread_priority();
             let _alone = UPDATE_LOCK.lock();
             if let Err(error) = Store::open(archive).map(Store::without_page_cache).and_then(|store| {
-                next.run(&Archive { store, catalog, owner: OwnerObject::default(), origin_directory })
+                update(&Archive { store, catalog, owner: OwnerObject::default(), origin_directory })
             }) {
                 tracing::warn!(%error, "the log could not be sorted for clones, which take longer until it is");
             }
         };
         self.update_thread = std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok();
-        self.base_backups = Some(bases);
-        if is_due {
-            self.bytes_archived_since_update = 0;
-            self.changed_page_ranges.clear();
-        }
+        self.last_start = (Instant::now(), self.bytes_archived_since_update);
     }
 }
 

@@ -146,7 +146,7 @@ impl BaseImage {
         if changes.map(|object| object.serial).fold(content.len() as u64, u64::saturating_add)
             >= MAX_PART_LOG_BYTES
         {
-            let pages = self.build_pages_of_part(name.part, &std::mem::take(&mut objects), &content)?;
+            let pages = self.build_pages_of_part(name.part, &std::mem::take(&mut objects), content)?;
             (kind, content) = (
                 ObjectKind::PageImages,
                 pages.iter().map(|page| &page.bytes()[..]).collect::<Vec<_>>().concat(),

@@ -9,6 +9,7 @@ use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 
 use super::part::PART_BYTES;
+use super::recent::SMALL_VOLUME_BYTES;
 use super::{BaseImage, BaseImageIndex, head};
 use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
@@ -97,19 +98,23 @@ impl BaseImageSource {
     /// Returns the last checkpoint (saved state) of the archive's page-sorted log that contains no record or commit
     /// beyond the plan's target.
     pub(super) fn find_checkpoint(&self, plan: &RestorePlan) -> Option<(BaseImageIndex, Lsn)> {
-        let page_sorted_log = self.page_sorted_log_store.as_ref()?;
-        let is_before = |name: &&ArchiveObjectName| {
+        let read = |name: &ArchiveObjectName| Some((self.read_checkpoint(name).ok()?, name.upto_lsn));
+        let newest = self.checkpoints_before_target(plan).iter().rev().find_map(read);
+        newest.filter(|(index, _)| index.base == Some(plan.best_base_backup()))
+    }
+
+    /// Returns the names of the checkpoints from which the plan's target can be reached, the oldest first.
+    pub(super) fn checkpoints_before_target(&self, plan: &RestorePlan) -> Vec<ArchiveObjectName> {
+        let list = |head: &Store| head.list_objects_of_kinds(&[ObjectKind::BaseImageIndex]).ok();
+        let all = self.page_sorted_log_store.as_ref().and_then(list).unwrap_or_default();
+        let is_before = |name: &ArchiveObjectName| {
             !plan.is_beyond_target(name.upto_lsn, Some(Time(name.serial.cast_signed())))
         };
-        let all = page_sorted_log.list_objects_of_kinds(&[ObjectKind::BaseImageIndex]).ok()?;
-        let read = |name: &ArchiveObjectName| {
-            Some((page_sorted_log.get_json::<BaseImageIndex>(name).ok()?, name.upto_lsn))
-        };
-        all.names_of_kind(ObjectKind::BaseImageIndex)
-            .rev()
-            .filter(is_before)
-            .find_map(read)
-            .filter(|(index, _)| index.base == Some(plan.best_base_backup()))
+        all.names().copied().filter(is_before).collect()
+    }
+
+    pub(super) fn read_checkpoint(&self, name: &ArchiveObjectName) -> Result<BaseImageIndex> {
+        self.page_sorted_log_or_archive_store().get_json(name)
     }
 
     /// Checks that the archive still has these objects of `base` and of its head (its copy of the log, sorted by page).
@@ -177,11 +182,12 @@ fn list_pages_and_changes(store: &Store) -> Result<ArchiveCatalog> {
 }
 
 impl Archive {
-    /// Whether the volume has more than `bytes` at the base backup or the checkpoint from which `plan` starts.
-    pub fn is_volume_larger_than(&self, plan: &RestorePlan, bytes: u64) -> bool {
-        let (base, part_count) = (plan.best_base_backup(), bytes / PART_BYTES);
+    /// Whether the volume has at most 256 MB at the base backup or the checkpoint from which `plan` starts.
+    pub fn is_volume_small(&self, plan: &RestorePlan) -> bool {
+        let base = plan.best_base_backup();
         let checkpoint = || BaseImageSource::new(self.store.clone(), &base).find_checkpoint(plan);
-        base.part > part_count || checkpoint().is_some_and(|(index, _)| index.parts.len() as u64 > part_count)
+        base.part <= SMALL_VOLUME_BYTES / PART_BYTES
+            && checkpoint().is_none_or(|(index, _)| index.volume_bytes() <= SMALL_VOLUME_BYTES)
     }
 }
 
