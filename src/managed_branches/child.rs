@@ -150,7 +150,11 @@ impl ChildProcess {
         }
         let process = self.clone();
         let handle = move |request, call: RequestConnection| match request {
-            ControlRequest::Check(terms) if process.accepts_user(terms) => call.respond(Ok(origin.lsn)),
+            ControlRequest::Check(terms) if process.accepts_user(terms) => {
+                // With its first user, the builder of a reset loses its share of the reserve.
+                process.stop_if_disk_is_low();
+                call.respond(Ok(origin.lsn));
+            }
             _ => {
                 process.is_discarded.fetch_or(matches!(request, ControlRequest::Discard), Ordering::SeqCst);
                 drop(call);
@@ -223,7 +227,7 @@ impl ChildProcess {
         let Some(disk) = DiskSpace::measure(&self.socket_directory()) else { return };
         let mut reserve_bytes = self.spec.disk_reserve_bytes.unwrap_or(disk.margin_bytes);
         // A reset must be possible for the branch that has used up the space.
-        if !self.is_serving() && self.spec.build.as_ref().is_some_and(|build| build.is_reset) {
+        if !self.has_had_user() && self.spec.build.as_ref().is_some_and(|build| build.is_reset) {
             reserve_bytes /= 2;
         }
         if disk.free_bytes >= reserve_bytes {

@@ -99,8 +99,8 @@ impl RestorePlan {
     }
 
     /// Plans the origin of a branch, which is quicker to make and smaller. It stores the few changes of many parts
-    /// together, and does not know the time of its last commit. It must never be advanced or fetched, and releases up to
-    /// 0.6.0 cannot read it.
+    /// together, and does not know the time of its last commit. Only a branch and the recent image may use
+    /// it, and releases up to 0.6.0 cannot read it.
     pub fn for_branch(self) -> Self {
         Self { is_for_branch: true, ..self }
     }

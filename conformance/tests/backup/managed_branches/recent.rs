@@ -37,7 +37,7 @@ fn a_branch_of_a_large_volume_starts_from_the_recent_image() {
     let (recent, present) = (archive_folder(dir).join("recent"), DIGEST.replace("AS_OF", ""));
     let record = || (server.psql("SELECT clock_timestamp()"), server.psql(&present));
     let mut records = vec![record()];
-    // A checkpoint may replace the recent image at any time.
+    // The writer may replace the recent image at any time.
     let shares_objects = |name: &str| {
         let mut next_change = Instant::now();
         wait_until("the recent image is made", || {
@@ -65,9 +65,9 @@ fn a_branch_of_a_large_volume_starts_from_the_recent_image() {
     }
 
     // The branch does not depend on the image, which a new base backup ends.
-    let before = query(&server, "a", &present);
+    let (before, indexes) = (query(&server, "a", &present), file_names(&recent, "index"));
     run_redoubt(&["ctl", "backup", "create", "--full"], dir).expect("a base backup");
-    wait_until("the recent image is deleted", || !recent.exists());
+    wait_until("the recent image is deleted", || file_names(&recent, "index").is_disjoint(&indexes));
     branch(dir, &["reset", "a", "--to-start"]);
     assert_eq!(query(&server, "a", &present), before);
 }

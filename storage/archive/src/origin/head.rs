@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use redoubt_page::records;
@@ -45,10 +44,8 @@ const PAGE_SORTED_LOG_BUDGET_DIVISOR: u64 = 4;
 /// The total size of the heads (copies of the log, sorted by page) is checked each time this many checkpoints of them
 /// have been saved.
 const CHECKPOINTS_PER_PAGE_SORTED_LOG_SIZE_CHECK: usize = 8;
-/// How many times the recent image is due between two checkpoints.
-const RECENT_IMAGE_STEPS: u64 = 4;
-/// The least time from one update to that of the recent image. During a bulk load the next checkpoint is due before.
-const RECENT_IMAGE_PAUSE: Duration = Duration::from_secs(4);
+/// The recent image is advanced only while the head's lag is below the interval between checkpoints times this.
+const MAX_RECENT_IMAGE_LAG_FACTOR: u64 = 4;
 /// The approximate compression ratio of archived log objects.
 const LOG_COMPRESSION_RATIO: u64 = 4;
 
@@ -113,9 +110,10 @@ pub(crate) struct PageSortedLogUpdater {
     /// The damaged objects found in the archive's page-sorted copies of the log, each with the base backup that its
     /// copy starts from. The next update first removes those copies.
     damaged_objects: Vec<(ArchiveObjectName, ArchiveObjectName)>,
-    /// When the last update began, also one of only the recent image, and `bytes_archived_since_update` then.
-    last_start: (Instant, u64),
     update_thread: Option<JoinHandle<()>>,
+    recent_image_schedule: recent::StepSchedule,
+    /// The recent image has a thread of its own, because a checkpoint of a large volume takes many seconds.
+    recent_image_thread: Option<JoinHandle<()>>,
 }
 
 impl PageSortedLogUpdater {
@@ -132,13 +130,15 @@ impl PageSortedLogUpdater {
             changed_page_ranges: BTreeSet::new(),
             base_backups: None,
             damaged_objects: Vec::new(),
-            last_start: (Instant::now(), 0),
             update_thread: None,
+            recent_image_schedule: recent::StepSchedule::new(),
+            recent_image_thread: None,
         }
     }
 
     pub(crate) fn on_log_archived(&mut self, content: &[u8]) {
         self.bytes_archived_since_update += content.len() as u64;
+        self.recent_image_schedule.on_log_archived(content.len() as u64);
         if self.archive.directory().is_none() {
             let pages = records(content).map_while(|record| Some(record.ok()?.page_id()));
             self.changed_page_ranges.extend(pages.map(|id| id.get() / PAGES_PER_BACKUP_PART));
@@ -158,9 +158,6 @@ impl PageSortedLogUpdater {
         catalog: &ArchiveCatalog,
         are_writers_waiting: bool,
     ) {
-        if self.update_thread.as_ref().is_some_and(|moving| !moving.is_finished()) {
-            return;
-        }
         let bases: Vec<_> = catalog
             .names_of_kind(ObjectKind::BaseBackup)
             .filter(|_| limits.page_sorted_log_lag_bytes > 0)
@@ -172,15 +169,17 @@ impl PageSortedLogUpdater {
         let lag_bytes = bases
             .last()
             .map_or(u64::MAX, |base| least_bytes.max(base.part * MIN_NEW_LOG_BYTES_PER_PAGE_RANGE));
+        if !are_writers_waiting {
+            self.advance_recent_image_if_due(catalog, lag_bytes);
+        }
+        if is_running(&self.update_thread) {
+            return;
+        }
         let lags = if are_writers_waiting { THROTTLED_PAGE_SORTED_LOG_LAG_FACTOR } else { 1 };
         let due_bytes = lag_bytes.max(limits.page_sorted_log_lag_bytes.saturating_mul(lags));
         let (is_due, has_other_bases) =
             (self.bytes_archived_since_update >= due_bytes, self.base_backups.as_ref() != Some(&bases));
         if !is_due && !has_other_bases && self.damaged_objects.is_empty() {
-            if !are_writers_waiting && self.is_recent_image_due(lag_bytes) {
-                let commit_time = self.commit_time;
-                self.spawn_update(catalog, move |archive| recent::advance(archive, commit_time));
-            }
             return;
         }
         let next = PageSortedLogUpdate {
@@ -197,39 +196,53 @@ impl PageSortedLogUpdater {
             self.bytes_archived_since_update = 0;
             self.changed_page_ranges.clear();
         }
-        self.spawn_update(catalog, move |archive| {
-            next.run(archive).and(recent::remove_all(archive.location()))
+        let ends_recent_image = has_other_bases || !next.damaged_objects.is_empty();
+        self.update_thread = self.spawn_update(catalog, move |archive| {
+            let _alone = UPDATE_LOCK.lock();
+            let updated = next.run(archive);
+            if ends_recent_image || updated.is_err() {
+                updated.and(recent::remove(archive.location()))
+            } else {
+                updated
+            }
         });
     }
 
     /// A bucket has no recent image, because its requests cost money. Nor has a branch, which has no branches.
-    fn is_recent_image_due(&self, lag_bytes: u64) -> bool {
-        let (began, bytes) = self.last_start;
-        self.archive.directory().is_some()
+    fn advance_recent_image_if_due(&mut self, catalog: &ArchiveCatalog, lag_bytes: u64) {
+        if self.archive.directory().is_some()
             && self.origin_directory.is_none()
-            && self.bytes_archived_since_update - bytes >= lag_bytes / RECENT_IMAGE_STEPS
-            && began.elapsed() >= RECENT_IMAGE_PAUSE
+            && !is_running(&self.recent_image_thread)
+            && self.recent_image_schedule.take_due_step(lag_bytes)
+        {
+            let commit_time = self.commit_time;
+            let max_log_bytes = lag_bytes.saturating_mul(MAX_RECENT_IMAGE_LAG_FACTOR) / LOG_COMPRESSION_RATIO;
+            self.recent_image_thread = self
+                .spawn_update(catalog, move |archive| recent::advance(archive, commit_time, max_log_bytes));
+        }
     }
 
     fn spawn_update(
-        &mut self,
+        &self,
         catalog: &ArchiveCatalog,
         update: impl FnOnce(&Archive) -> Result<()> + Send + 'static,
-    ) {
+    ) -> Option<JoinHandle<()>> {
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
         let origin_directory = self.origin_directory.clone();
         let work = move || {
             lower_thread_priority();
-            let _alone = UPDATE_LOCK.lock();
             if let Err(error) = Store::open(archive).map(Store::without_page_cache).and_then(|store| {
                 update(&Archive { store, catalog, owner: OwnerObject::default(), origin_directory })
             }) {
                 tracing::warn!(%error, "the log could not be sorted for clones, which take longer until it is");
             }
         };
-        self.update_thread = std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok();
-        self.last_start = (Instant::now(), self.bytes_archived_since_update);
+        std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok()
     }
+}
+
+fn is_running(thread: &Option<JoinHandle<()>>) -> bool {
+    thread.as_ref().is_some_and(|thread| !thread.is_finished())
 }
 
 /// Lowers this thread's priority below that of sessions and the archiver. To avoid priority inversion, this thread and
@@ -294,14 +307,7 @@ impl PageSortedLogUpdate {
         let start = source
             .find_checkpoint(&plan)
             .map_or_else(|| BaseImageIndex::from_base_backup(&archive.store, base), Ok)?;
-        let log = archive.required_log_objects(&plan, &base);
-        if log
-            .iter()
-            .filter(|log| log.upto_lsn > start.1)
-            .map(|log| archive.catalog.object_bytes(log))
-            .sum::<u64>()
-            < least_bytes
-        {
+        if archive.log_bytes_after(&plan, start.1) < least_bytes {
             return Ok(());
         }
         let store = Store::create(page_sorted_log_location(archive.location(), &base))?.without_page_cache();

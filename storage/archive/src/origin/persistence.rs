@@ -22,7 +22,7 @@ const MAX_PART_LOG_BYTES: u64 = PART_BYTES;
 /// this many records gets an object of its own.
 const PACK_BYTES: usize = 256 << 10;
 /// How many packs a page range may have beyond [`MAX_OBJECTS_PER_PART`].
-const MAX_PACKS_PER_PART: usize = 8;
+const MAX_PACKS_PER_PART: usize = 16;
 
 impl BaseImage {
     /// Saves a new point-in-time image on its way to the target of its plan, or at that target.

@@ -182,6 +182,12 @@ fn list_pages_and_changes(store: &Store) -> Result<ArchiveCatalog> {
 }
 
 impl Archive {
+    /// Returns the stored size of the log objects that lead from `lsn` to the plan's target.
+    pub(super) fn log_bytes_after(&self, plan: &RestorePlan, lsn: Lsn) -> u64 {
+        let log = self.required_log_objects(plan, &plan.best_base_backup());
+        log.iter().filter(|log| log.upto_lsn > lsn).map(|log| self.catalog.object_bytes(log)).sum()
+    }
+
     /// Whether the volume has at most 256 MB at the base backup or the checkpoint from which `plan` starts.
     pub fn is_volume_small(&self, plan: &RestorePlan) -> bool {
         let base = plan.best_base_backup();

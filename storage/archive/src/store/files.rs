@@ -7,7 +7,7 @@ use std::path::Path;
 use rustix::fs::{Advice, AtFlags, fadvise, statat};
 use rustix::io::Errno;
 
-use super::Store;
+use super::{Store, verified_payload};
 use crate::catalog::ArchiveCatalog;
 use crate::error::Result;
 use crate::name::{ArchiveObjectName, ObjectKind};
@@ -42,6 +42,11 @@ impl Store {
         };
         let missing: io::Result<_> = names.into_iter().filter_map(if_missing).collect();
         missing.map_err(|error| self.location.store_error(error))
+    }
+
+    /// Reads an object and verifies its checksum, without decoding it.
+    pub(crate) fn verify_checksum(&self, name: &ArchiveObjectName) -> Result<()> {
+        verified_payload(name, &self.read(name)?).map(drop)
     }
 
     /// Makes the names of the objects of one kind durable. The store must have such an object.
