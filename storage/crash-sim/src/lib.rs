@@ -150,7 +150,12 @@ impl CrashSimStorage {
 
     /// The bytes read from logs and page files so far.
     pub fn read_bytes(&self) -> u64 {
-        self.disk().read_bytes
+        self.disk().read_bytes_by_file.values().sum()
+    }
+
+    /// The bytes read from one log or page file so far.
+    pub fn read_bytes_of(&self, name: &str) -> u64 {
+        self.disk().read_bytes_by_file.get(name).copied().unwrap_or(0)
     }
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
@@ -329,7 +334,7 @@ impl FileHandle {
             if disk.bad_sectors.iter().any(|(file, at)| file == name && range.contains(at)) {
                 return Err(rustix::io::Errno::IO.into());
             }
-            disk.read_bytes += len as u64;
+            *disk.read_bytes_by_file.entry(name.to_owned()).or_default() += len as u64;
             let bytes = disk.file_mut(id).read(offset, len);
             bytes
                 .map(IoBuf::from_slice)
@@ -412,7 +417,7 @@ struct Disk {
     paused_flushes: Vec<(PendingSync, oneshot::Sender<io::Result<()>>)>,
     flush_count: u64,
     written_bytes: u64,
-    read_bytes: u64,
+    read_bytes_by_file: BTreeMap<String, u64>,
 }
 
 impl Disk {

@@ -19,3 +19,6 @@ pub mod staging;
 pub mod store;
 mod superblock;
 pub mod transfer;
+mod usage_commit;
+mod usage_load;
+mod usage_table;

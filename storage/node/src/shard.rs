@@ -66,6 +66,7 @@ use crate::error::ShardError;
 use crate::inbox::{OutboundTransport, ShardCounters, ShardHandle};
 use crate::log::error::LogError;
 use crate::log::ring::Log;
+use crate::pages::entry::PageEntry;
 use crate::pages::store::{PageStore, StoreOptions};
 use crate::signal::Signal;
 use crate::slots::Slots;
@@ -122,7 +123,13 @@ impl Default for ShardOptions {
 }
 
 impl ShardOptions {
-    fn store_options(&self) -> StoreOptions {
+    /// Lets each page store's index cache grow to `bytes`, unless it may be larger already.
+    pub fn raise_index_cache_limit(&mut self, bytes: usize) {
+        self.cached_index_nodes = self.cached_index_nodes.max(bytes / CACHED_INDEX_NODE_BYTES);
+    }
+
+    /// Returns the options for the shard's page stores.
+    pub fn store_options(&self) -> StoreOptions {
         StoreOptions {
             cached_index_nodes: self.cached_index_nodes,
             extent_bytes: self.chunk_bytes / 16,
@@ -130,6 +137,9 @@ impl ShardOptions {
         }
     }
 }
+
+/// The memory that an index node of 64 pages takes in the cache.
+const CACHED_INDEX_NODE_BYTES: usize = 64 * size_of::<(u64, PageEntry)>() + 128;
 
 /// The number of log files that are kept free for the records without which a full disk cannot be freed: the copies of
 /// a recovery, and those of a writer that is freeing space (README, rule 6).

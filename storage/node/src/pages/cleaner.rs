@@ -43,7 +43,9 @@ impl<D: PageDevice> PageStore<D> {
         };
         // Do not retry for garbage that the last sweep could not free, until the store has changed.
         let is_news = self.last_no_op_gc_sequence.get() != Some(self.commit_sequence());
-        is_news && (self.has_version_1_pages() || extents.garbage_bytes() > tolerated)
+        is_news
+            && !self.has_unread_usage()
+            && (self.has_version_1_pages() || extents.garbage_bytes() > tolerated)
     }
 
     /// Whether a sweep (a garbage collection pass) is under way.
@@ -65,13 +67,15 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// As [`PageStore::commit_staged`]. The sweep is then abandoned.
     pub async fn run_gc_sweep_step(&self, max_copy_bytes: u64) -> Result<Vec<PageId>, StoreError> {
+        self.read_more_usage(usize::MAX).await?;
         self.file.ensure_spare_extents().await?;
         self.migrate_index().await?;
         let mut sweep = match self.sweep.take() {
             Some(sweep) => sweep,
             None => self.begin_gc_pass(max_copy_bytes).await?,
         };
-        let mut staged = StagedUpdates::default();
+        let mut staged =
+            StagedUpdates { usage_nodes_to_move: self.usage_nodes_in_victim_extents(), ..Default::default() };
         let stepped = match self.copy_next_batch(&mut sweep, &mut staged).await {
             Ok(damaged) if staged.is_empty() && !self.has_metadata_in_victim_extent() => Ok(damaged),
             Ok(damaged) => self.commit_staged(staged, &[]).await.map(|()| damaged),

@@ -19,6 +19,7 @@ use super::saved_transfer::update_rows;
 use super::staging::{StagedUpdates, UpdateAction};
 use super::store::{MAX_CONCURRENT_READS, PageCounts, PageStore};
 use super::superblock::{MAX_BLOB_REFS, Superblock};
+use super::usage_commit::UsageUpdate;
 use crate::signal::yield_now;
 
 /// The maximum number of entries in one journal blob.
@@ -39,6 +40,16 @@ pub(super) struct CommitBlobChanges {
     pub obsolete: Vec<BlobRef>,
     /// The unreadable index nodes that the commit drops.
     pub dropped_nodes: Vec<NodeRef>,
+    pub usage: UsageUpdate,
+}
+
+/// A commit that has written everything but its superblock.
+struct PreparedCommit {
+    next: Superblock,
+    edits: Vec<IndexEdit>,
+    counts: PageCounts,
+    /// The unknown pages, if their table was written.
+    unknown: Option<UnknownPages>,
 }
 
 impl<D: PageDevice> PageStore<D> {
@@ -54,28 +65,14 @@ impl<D: PageDevice> PageStore<D> {
     ) -> Result<(), StoreError> {
         self.release_retired_blobs();
         self.file.ensure_spare_extents().await?;
-        let mut change = CommitBlobChanges::default();
-        let prepared = async {
-            self.migrate_index().await?;
-            let (edits, counts) = self.resolve_staged_entries(&staged, &mut change).await?;
-            let mut next = self.current_superblock.borrow().clone();
-            if !applied.is_empty()
-                || staged.rewrites_metadata
-                || next.applied_lsn_table.iter().any(|blob| self.is_in_victim_extent(*blob))
-            {
-                self.write_applied_lsn_table(&mut next, applied, &mut change).await?;
-            }
-            self.write_index(&mut next, &edits, &staged, &mut change).await?;
-            let unknown = self.write_unknown_page_table(&mut next, &staged, &mut change).await?;
-            if next.table_and_journal_blobs().count() > MAX_BLOB_REFS {
-                return Err(StoreError::Full);
-            }
-            Ok((next, edits, counts, unknown))
-        };
-        let (next, edits, counts, unknown) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(error) => {
-                self.release_written_blobs(change);
+        let (PreparedCommit { next, edits, counts, unknown }, change) = loop {
+            let mut change = CommitBlobChanges::default();
+            let error = match self.prepare_commit(&staged, applied, &mut change).await {
+                Ok(prepared) => break (prepared, change),
+                Err(error) => error,
+            };
+            self.release_written_blobs(change);
+            if let Err(error) = self.recover_usage(error).await {
                 self.discard_staged_updates(staged);
                 return Err(error);
             }
@@ -90,6 +87,30 @@ impl<D: PageDevice> PageStore<D> {
         update_rows(&mut self.applied_lsns.borrow_mut(), applied);
         self.counts.set(counts);
         Ok(())
+    }
+
+    async fn prepare_commit(
+        &self,
+        staged: &StagedUpdates,
+        applied: &[(SegmentId, Lsn)],
+        change: &mut CommitBlobChanges,
+    ) -> Result<PreparedCommit, StoreError> {
+        self.migrate_index().await?;
+        let (edits, counts) = self.resolve_staged_entries(staged, change).await?;
+        let mut next = self.current_superblock.borrow().clone();
+        if !applied.is_empty()
+            || staged.rewrites_metadata
+            || next.applied_lsn_table.iter().any(|blob| self.is_in_victim_extent(*blob))
+        {
+            self.write_applied_lsn_table(&mut next, applied, change).await?;
+        }
+        self.write_index(&mut next, &edits, staged, change).await?;
+        let unknown = self.write_unknown_page_table(&mut next, staged, change).await?;
+        if next.table_and_journal_blobs().count() > MAX_BLOB_REFS {
+            return Err(StoreError::Full);
+        }
+        next.usage = self.write_usage(staged, counts, change).await?;
+        Ok(PreparedCommit { next, edits, counts, unknown })
     }
 
     /// Writes the next superblock, which completes a commit of the page store. If the write fails, no replaced data is
@@ -119,6 +140,7 @@ impl<D: PageDevice> PageStore<D> {
         if !self.has_dropped_nodes() && self.damage.nodes_to_rewrite.borrow().is_empty() {
             self.release_held_space();
         }
+        self.apply_usage_update(change.usage);
         self.file.extents.borrow_mut().mark_blobs_obsolete(next.sequence, change.obsolete);
         *self.current_superblock.borrow_mut() = next;
         self.release_retired_blobs();
@@ -233,6 +255,7 @@ impl<D: PageDevice> PageStore<D> {
                     written_blobs: change.written_blobs.split_off(written),
                     obsolete: change.obsolete.split_off(superfluous),
                     dropped_nodes: std::mem::take(&mut change.dropped_nodes),
+                    ..Default::default()
                 }),
                 done => return done,
             }

@@ -33,6 +33,8 @@ pub(super) struct StoreDamage {
     /// The offsets of the index nodes that could not be read. No lookup reads them again, because the blobs that they
     /// list may not count as live.
     pub unreadable_nodes: RefCell<BTreeSet<u64>>,
+    /// Whether any index node has been unreadable since the store was opened.
+    pub has_met_unreadable_node: Cell<bool>,
     /// The index nodes that are unreadable, or lack a second copy.
     pub nodes_to_rewrite: RefCell<NodesToMove>,
     /// Whether the superblock, the journal or a table lacks a second copy.
@@ -202,7 +204,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(list)
     }
 
-    fn on_metadata_copy_damaged(&self) {
+    pub(super) fn on_metadata_copy_damaged(&self) {
         let is_new = !self.damage.must_rewrite_metadata.replace(true);
         self.damage.found_count.update(|count| count + u64::from(is_new));
     }

@@ -1,7 +1,7 @@
 //! Space management for a page file. Each extent is filled from its start, and becomes free again when none of the
 //! blobs (stored byte ranges, such as page images) in it is needed.
 //!
-//! This state is not stored. It is rebuilt by walking the index.
+//! A start gets the extents' usage from the usage table, or by walking the index (`usage_load.rs`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -30,6 +30,8 @@ struct Extent {
     /// The total size of the extent's blobs that are current, written but not yet committed, or still visible to a
     /// reader.
     live_bytes: u32,
+    /// The part of `live_bytes` that the last commit refers to.
+    committed_bytes: u32,
     has_version_1_slots: bool,
     /// Whether garbage collection is emptying this extent.
     is_gc_victim: bool,
@@ -61,15 +63,41 @@ pub(super) struct ExtentAllocator {
 }
 
 impl ExtentAllocator {
-    /// Creates the allocator. No extent is free until [`Self::free_unmarked_extents`] is called.
+    /// Creates the allocator. No extent is free until [`Self::finish_count`] or [`Self::restore_usage`] is called.
     pub fn new(extent_bytes: u64, file_bytes: u64) -> Self {
         let extents = vec![Extent::default(); file_bytes.div_ceil(extent_bytes).max(1) as usize];
         Self { extent_bytes, extents, ..Self::default() }
     }
 
-    pub fn free_unmarked_extents(&mut self) {
+    /// Takes the blobs marked so far as those of the last commit, and frees the empty extents. The blobs that are staged
+    /// or obsolete in `previous`, the allocator that this one replaces, stay live.
+    pub fn finish_count(&mut self, previous: Self) {
+        self.extents.iter_mut().for_each(|extent| extent.committed_bytes = extent.live_bytes);
+        for (extent, old) in self.extents.iter_mut().zip(previous.extents) {
+            let uncommitted_bytes = old.live_bytes.saturating_sub(old.committed_bytes);
+            extent.live_bytes += uncommitted_bytes;
+            self.live_bytes += u64::from(uncommitted_bytes);
+        }
+        self.obsolete_blobs = previous.obsolete_blobs;
         (0..self.extents.len()).for_each(|extent| self.free_if_empty(extent));
         self.possibly_sparse_extents = self.free_extents.clone();
+    }
+
+    /// Enters the stored usage of an extent that has not been used since the store was opened.
+    pub fn restore_usage(&mut self, extent: usize, bytes: u32) {
+        self.extents[extent] = Extent { live_bytes: bytes, committed_bytes: bytes, ..Extent::default() };
+        self.live_bytes += u64::from(bytes);
+        self.free_if_empty(extent);
+        self.possibly_sparse_extents.extend(self.free_extents.get(&extent));
+    }
+
+    /// Returns the bytes of an extent that the last commit refers to, or zero beyond the end of the file.
+    pub fn committed_bytes(&self, extent: usize) -> u32 {
+        self.extents.get(extent).map_or(0, |extent| extent.committed_bytes)
+    }
+
+    pub fn set_committed_bytes(&mut self, extent: usize, bytes: u32) {
+        self.extents[extent].committed_bytes = bytes;
     }
 
     /// Keeps the extents that exist now from becoming free.
@@ -99,6 +127,14 @@ impl ExtentAllocator {
 
     pub fn file_bytes(&self) -> u64 {
         self.extents.len() as u64 * self.extent_bytes
+    }
+
+    pub fn extent_count(&self) -> usize {
+        self.extents.len()
+    }
+
+    pub fn first_free_extent(&self) -> Option<usize> {
+        self.free_extents.first().copied()
     }
 
     pub fn free_extent_count(&self) -> usize {
@@ -131,8 +167,9 @@ impl ExtentAllocator {
                 self.free_if_empty(extent);
             }
             self.live_bytes -= blob.span_bytes();
-            self.version_1_slot_bytes -=
-                u64::from(blob.len) * u64::from(blob.encoding == Encoding::Version1Slot);
+            if blob.encoding == Encoding::Version1Slot {
+                self.version_1_slot_bytes = self.version_1_slot_bytes.saturating_sub(blob.len.into());
+            }
         }
     }
 
@@ -247,7 +284,8 @@ impl ExtentAllocator {
     }
 
     pub fn is_in_victim_extent(&self, blob: BlobRef) -> bool {
-        self.extents_of_blob(blob).any(|(extent, _)| self.extents[extent].is_gc_victim)
+        blob.end_offset() <= self.file_bytes()
+            && self.extents_of_blob(blob).any(|(extent, _)| self.extents[extent].is_gc_victim)
     }
 
     fn used_count(&self) -> usize {
@@ -271,7 +309,7 @@ impl ExtentAllocator {
 
     /// Returns the extents of the page file that a stored blob occupies, each with the number of the blob's bytes in
     /// it. An encrypted 8 KiB page of format version 1 may span two extents.
-    fn extents_of_blob(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
+    pub fn extents_of_blob(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
         let size = self.extent_bytes;
         let bytes = move |at: u64| blob.end_offset().min((at + 1) * size) - blob.offset.max(at * size);
         (blob.offset / size..blob.end_offset().div_ceil(size)).map(move |at| (at as usize, bytes(at) as u32))

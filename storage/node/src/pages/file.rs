@@ -182,7 +182,9 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(())
     }
 
-    async fn allocate_blob(
+    /// Allocates space for a blob, which is live from then on. The file grows if fewer than `spare` extents would stay
+    /// free.
+    pub async fn allocate_blob(
         &self,
         stream: BlobKind,
         blob: &Blob,
@@ -211,7 +213,8 @@ impl<D: PageDevice> BlobFile<D> {
         }
     }
 
-    async fn write(&self, refs: &[BlobRef], blobs: &[&Blob]) -> Result<(), StoreError> {
+    /// Writes blobs to their allocated places. Each run of adjacent places must start a device block.
+    pub async fn write(&self, refs: &[BlobRef], blobs: &[&Blob]) -> Result<(), StoreError> {
         let (mut blobs, mut writes) = (blobs.iter(), Vec::new());
         for run in refs.chunk_by(|one, next| one.end_offset() == next.offset) {
             let (start, end) =

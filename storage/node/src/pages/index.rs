@@ -230,7 +230,7 @@ impl<D: PageDevice> PageStore<D> {
     }
 
     /// Returns an index node's entries, or `None` if it is unreadable.
-    async fn read_node(
+    pub(super) async fn read_node(
         &self,
         tree: Tree,
         at: NodeRef,
@@ -266,6 +266,7 @@ impl<D: PageDevice> PageStore<D> {
             None => {
                 self.node_cache.borrow_mut().remove(at.blob.offset);
                 self.damage.unreadable_nodes.borrow_mut().insert(at.blob.offset);
+                self.damage.has_met_unreadable_node.set(true);
                 self.file.extents.borrow_mut().hold_extents();
             }
             // Do not cache a version 1 leaf, which takes sixteen times as much memory.

@@ -65,8 +65,9 @@ impl<D: PageDevice> PageStore<D> {
         let mut change = CommitBlobChanges::default();
         let copied = async {
             let mut next = Superblock { tree: self.copy_index(old.tree, &mut change).await?, ..old };
-            let unknown =
-                self.write_unknown_page_table(&mut next, &StagedUpdates::default(), &mut change).await?;
+            let nothing = StagedUpdates::default();
+            let unknown = self.write_unknown_page_table(&mut next, &nothing, &mut change).await?;
+            next.usage = self.write_usage(&nothing, self.page_counts(), &mut change).await?;
             Ok((next, unknown))
         };
         match copied.await {

@@ -14,6 +14,7 @@ use super::index::NodesToMove;
 use super::injected_bugs::StoreBug;
 use super::ranges::PageRanges;
 use super::store::PageStore;
+use super::usage_table::UsageNode;
 use crate::signal::yield_now;
 
 /// The number of images compressed before yielding to the shard's other work.
@@ -86,6 +87,7 @@ pub struct StagedUpdates {
     /// was newly written for its page.
     pub(super) pages: BTreeMap<u64, (UpdateAction, PageEntry)>,
     pub(super) nodes_to_move: NodesToMove,
+    pub(super) usage_nodes_to_move: Vec<UsageNode>,
     /// The pages that become unknown, unless they are in `pages`.
     pub(super) unknown_pages: PageRanges,
     /// The unknown pages that turn out to be absent, unless they are in `pages`.
@@ -104,6 +106,7 @@ impl StagedUpdates {
     pub fn is_empty(&self) -> bool {
         self.pages.is_empty()
             && self.nodes_to_move.is_empty()
+            && self.usage_nodes_to_move.is_empty()
             && self.unknown_pages.is_empty()
             && self.absent_pages.is_empty()
     }
@@ -172,7 +175,16 @@ impl<D: PageDevice> PageStore<D> {
         staged: &mut StagedUpdates,
         updates: &[PageUpdate],
     ) -> Result<(), StoreError> {
-        self.stage_with_spare_extents(RESERVED_FREE_EXTENTS, staged, updates).await
+        match self.stage_with_spare_extents(RESERVED_FREE_EXTENTS, staged, updates).await {
+            Err(StoreError::Full) if self.has_unread_usage() => {}
+            done => return done,
+        }
+        match self.read_more_usage(usize::MAX).await {
+            // Only a commit reports the loss of the store.
+            Err(StoreError::Lost(_)) => Err(StoreError::Full),
+            Err(error) => Err(error),
+            Ok(()) => self.stage_with_spare_extents(RESERVED_FREE_EXTENTS, staged, updates).await,
+        }
     }
 
     /// Discards staged updates and frees their space.

@@ -26,8 +26,8 @@ use super::file::BlobFile;
 use super::index::{Lookup, NodeRef, TreeWalk};
 use super::injected_bugs::StoreBug;
 use super::ranges::PageRanges;
-use super::sample::PageSample;
 use super::superblock::Superblock;
+use super::usage_table::UsageTable;
 use crate::lru::Lru;
 use crate::page_work::PageJobPool;
 
@@ -59,8 +59,8 @@ pub struct PageCounts {
 impl PageCounts {
     pub(super) fn replace_entry(&mut self, old: Option<PageEntry>, new: Option<PageEntry>) {
         let images = |entry: Option<PageEntry>| u64::from(entry.is_some_and(|entry| entry.image.is_some()));
-        self.pages = self.pages + u64::from(new.is_some()) - u64::from(old.is_some());
-        self.images = self.images + images(new) - images(old);
+        self.pages = self.pages.saturating_add(new.is_some().into()).saturating_sub(old.is_some().into());
+        self.images = self.images.saturating_add(images(new)).saturating_sub(images(old));
     }
 }
 
@@ -85,6 +85,9 @@ pub struct PageStore<D> {
     /// The cache of index nodes, by file offset.
     pub(super) node_cache: RefCell<Lru<u64, Rc<EntryList>>>,
     pub(super) counts: Cell<PageCounts>,
+    pub(super) usage_table: RefCell<UsageTable>,
+    /// Whether the extents' usage comes from the usage table, and not from a walk of the index.
+    pub(super) is_usage_from_table: Cell<bool>,
     pub(super) sweep: Cell<Option<GcPassProgress>>,
     /// The page store's commit sequence number when garbage collection last found no live data to move.
     pub(super) last_no_op_gc_sequence: Cell<Option<u64>>,
@@ -94,7 +97,6 @@ pub struct PageStore<D> {
     /// The superblock that a commit writes first. The other one is intact, and at least as recent.
     pub(super) first_superblock_slot: Cell<u32>,
     may_have_fallen_back: bool,
-    page_sample: RefCell<PageSample>,
     pub(super) injected_bug: Option<StoreBug>,
     reader_counts: Rc<RefCell<BTreeMap<u64, u32>>>,
 }
@@ -133,8 +135,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(store)
     }
 
-    /// Opens a store as of its last commit. It can be read immediately, but `scan_index_for_free_space` must be called
-    /// before changing it.
+    /// Opens a store as of its last commit. It can be read immediately, but `load_extent_usage` must be called before
+    /// changing it.
     ///
     /// # Errors
     /// `Lost` when no copy of the superblock, the journal or a table is valid, and `Io` when the device fails.
@@ -201,13 +203,14 @@ impl<D: PageDevice> PageStore<D> {
             journal: RefCell::default(),
             node_cache: Lru::new(options.cached_index_nodes).into(),
             counts: Cell::default(),
+            usage_table: RefCell::default(),
+            is_usage_from_table: Cell::default(),
             sweep: Cell::default(),
             last_no_op_gc_sequence: Cell::default(),
             can_punch_holes: Cell::new(true),
             damage: StoreDamage::default(),
             first_superblock_slot: Cell::default(),
             may_have_fallen_back: false,
-            page_sample: RefCell::default(),
             injected_bug: None,
             reader_counts: Rc::default(),
         }
@@ -241,12 +244,6 @@ impl<D: PageDevice> PageStore<D> {
         pages.sort_unstable();
         pages.truncate(limit);
         Ok(pages)
-    }
-
-    /// Returns a page that was stored when `scan_index_for_free_space` ran. Consecutive values of `turn` give pages
-    /// that are spread evenly over the store.
-    pub fn sampled_page(&self, turn: u64) -> Option<u64> {
-        self.page_sample.borrow().choose(turn)
     }
 
     /// Returns the index entries of the first `limit` pages in a range of page IDs.
@@ -304,15 +301,17 @@ impl<D: PageDevice> PageStore<D> {
             .is_some_and(|shed| *shed >= self.applied_lsn(segment))
     }
 
-    /// Returns the page counts, which are zero until `scan_index_for_free_space` has run.
+    /// Returns the page counts, which are zero until `load_extent_usage` has run.
     pub fn page_counts(&self) -> PageCounts {
         self.counts.get()
     }
 
     /// Returns the total size of the blobs that are current, written but not yet committed, or retained for a reader.
+    /// It leaves out the usage table, and the extents whose usage has not been read yet.
     pub fn live_bytes(&self) -> u64 {
         self.release_retired_blobs();
-        self.file.extents.borrow().live_bytes
+        let table_bytes = self.usage_table.borrow().nodes.values().map(|at| at.span_bytes()).sum();
+        self.file.extents.borrow().live_bytes.saturating_sub(table_bytes)
     }
 
     /// Reads a page, verifies it and applies the log records stored with it. Returns it unsealed (in its in-memory
@@ -409,47 +408,6 @@ impl<D: PageDevice> PageStore<D> {
             Encoding::Plain | Encoding::Zstd => decode_list(&blob.into_contents()?),
         });
         Ok((list, has_damaged_copy))
-    }
-
-    /// Walks the index to find the free space, reading about 20 bytes of index per page. Must be called once, before
-    /// the first change to the store.
-    ///
-    /// # Errors
-    /// `Lost` when the file is truncated.
-    pub async fn scan_index_for_free_space(&self) -> Result<(), StoreError> {
-        let mut extents =
-            ExtentAllocator::new(self.file.extents.borrow().extent_bytes, self.file.device.len_bytes());
-        let mut mark = |blob: BlobRef| self.file.file_range(blob).map(|_| extents.mark_live(blob));
-        let mut counts = PageCounts::default();
-        self.current_superblock.borrow().table_and_journal_blobs().try_for_each(&mut mark)?;
-        let mut sample = PageSample::default();
-        for (page, entry) in self.journal.borrow().iter() {
-            sample.add(*page);
-            counts.replace_entry(None, Some(*entry));
-            entry.blobs().try_for_each(&mut mark)?;
-        }
-        let mut walk = TreeWalk::new(self.current_superblock.borrow().tree, 0..u64::MAX);
-        while let Some(nodes) = walk.next(self, usize::MAX).await? {
-            let journal = self.journal.borrow();
-            for (at, node) in nodes {
-                mark(at.blob)?;
-                let entries = node.iter().flat_map(|node| node.iter());
-                for (page, entry) in entries.filter(|(page, _)| at.level == 1 && !journal.contains_key(page))
-                {
-                    sample.add(*page);
-                    counts.replace_entry(None, Some(*entry));
-                    entry.blobs().try_for_each(&mut mark)?;
-                }
-            }
-        }
-        if self.has_dropped_nodes() || !self.damage.unreadable_nodes.borrow().is_empty() {
-            extents.hold_extents();
-        }
-        extents.free_unmarked_extents();
-        *self.file.extents.borrow_mut() = extents;
-        self.counts.set(counts);
-        self.page_sample.replace(sample);
-        Ok(())
     }
 }
 

@@ -10,14 +10,16 @@ use redoubt_page::PAGE_BYTES;
 use super::blob::{BLOB_REF_BYTES, BlobRef};
 use super::file::BlobFile;
 use super::index::{MAX_HEIGHT, Tree};
+use super::usage_table::{USAGE_ROOT_BYTES, UsageRoot};
 use crate::log::bytes::{u32_at, u64_at};
 
 const MAGIC: &[u8; 4] = b"RdSb";
 const VERSION: u32 = 3;
 const BLOB_REFS_OFFSET: usize = 64;
+const USAGE_ROOT_OFFSET: usize = PAGE_BYTES - USAGE_ROOT_BYTES;
 /// The maximum number of blobs that a page store's superblock can refer to, for its journal and its tables
 /// together.
-pub(super) const MAX_BLOB_REFS: usize = (PAGE_BYTES - BLOB_REFS_OFFSET) / BLOB_REF_BYTES;
+pub(super) const MAX_BLOB_REFS: usize = (USAGE_ROOT_OFFSET - BLOB_REFS_OFFSET) / BLOB_REF_BYTES;
 
 /// The root record of a page store. It locates the store's index and other metadata as of one atomic update of the
 /// store.
@@ -34,6 +36,8 @@ pub(super) struct Superblock {
     pub journal: Vec<BlobRef>,
     /// The blobs of the table of unknown pages. Each row is a range, with its end in the place of an LSN.
     pub unknown_page_table: Vec<BlobRef>,
+    /// The root of the usage table, if the commit has one.
+    pub usage: Option<UsageRoot>,
     /// Whether the superblock is of an earlier version, whose commits did not write it twice.
     pub is_written_once: bool,
 }
@@ -60,6 +64,8 @@ impl Superblock {
         );
         out.resize(BLOB_REFS_OFFSET, 0);
         out.extend(self.table_and_journal_blobs().flat_map(BlobRef::encode));
+        out.resize(USAGE_ROOT_OFFSET, 0);
+        out.extend(self.usage.iter().flat_map(UsageRoot::encode));
         out.resize(PAGE_BYTES, 0);
         let checksum = crc32c::crc32c(&out[4..]);
         out[..4].copy_from_slice(&checksum.to_le_bytes());
@@ -95,12 +101,14 @@ impl Superblock {
         };
         let tree = Tree { root, height: u32_at(bytes, 12) };
         let is_sound = tree.height <= MAX_HEIGHT && root.is_some() == (tree.height > 0);
+        let has_usage = version == VERSION && count(48) + count(52) + count(56) <= MAX_BLOB_REFS;
         is_sound.then_some(Self {
             sequence: u64_at(bytes, 24),
             tree,
             applied_lsn_table,
             journal,
             unknown_page_table,
+            usage: UsageRoot::decode(&bytes[USAGE_ROOT_OFFSET..]).filter(|_| has_usage),
             is_written_once: version < VERSION,
         })
     }

@@ -196,14 +196,18 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Determines the free space of every page store. That must be done before a store is first changed.
+    /// Finds free space in every page store, which must be done before its first change, and checks a part of its index.
     pub(super) async fn compute_store_free_space(&self) -> Result<(), ShardError> {
         for (slot, node) in self.nodes.iter().enumerate() {
             if node.is_free_space_known.get() || node.needs_rebuild.get() {
                 continue;
             }
             let store = node.store.borrow().clone();
-            match store.scan_index_for_free_space().await {
+            let loaded = async {
+                store.load_extent_usage().await?;
+                store.check_part_of_index(self.slots.sequence()).await
+            };
+            match loaded.await {
                 Ok(()) => node.is_free_space_known.set(true),
                 Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
                 Err(error) => return Err(error.into()),

@@ -33,6 +33,8 @@ const DISK_RESERVE_USE_DURATION: Duration = Duration::from_secs(1);
 /// A page store's garbage collection may use extra disk space, up to the free disk space divided by this. It may not
 /// use all, because other stores may share the disk.
 const GC_DISK_SPACE_DIVISOR: u64 = 16;
+/// How many nodes of a store's usage table are read in each periodic tick after a start. They cover 16 GiB.
+const USAGE_NODES_PER_TICK: usize = 1024;
 /// After this many periodic ticks with hardly any records, page files keep no free space for further writes.
 const TICKS_UNTIL_WRITES_HAVE_ENDED: u64 = 10;
 
@@ -73,9 +75,11 @@ impl<S: Storage> Shard<S> {
             || self.has_surplus_log_files()
             || self.disk_space.is_low() && !self.log.full_chunks().is_empty()
             || self.next_segment_with_unused_pages().is_some()
-            || self
-                .usable_stores()
-                .any(|(_, store)| self.needs_holes_punched(&store) || self.needs_garbage_collection(&store))
+            || self.usable_stores().any(|(_, store)| {
+                store.has_unread_usage()
+                    || self.needs_holes_punched(&store)
+                    || self.needs_garbage_collection(&store)
+            })
     }
 
     /// Performs one step of each kind of space reclamation.
@@ -90,6 +94,9 @@ impl<S: Storage> Shard<S> {
             while self.has_surplus_log_files() && self.log.remove_free_file().await? {}
         }
         for (slot, store) in self.usable_stores() {
+            if now.0 != before.0 {
+                self.none_if_store_full_or_unusable(slot, store.read_more_usage(USAGE_NODES_PER_TICK).await)?;
+            }
             if now.0 != before.0 && self.needs_holes_punched(&store) {
                 self.none_if_store_full_or_unusable(slot, store.punch_holes().await)?;
             }

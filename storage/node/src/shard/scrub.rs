@@ -42,12 +42,11 @@ impl<S: Storage> Shard<S> {
         if count == 0 {
             return Ok(());
         }
-        // The scrub's position is not persisted. Each startup begins at a different page, so that short-lived processes
-        // still cover everything.
-        let seed = self.slots.sequence();
-        let sampled = || self.usable_stores().find_map(|(_, store)| store.sampled_page(seed));
         let progress = self.repairs.scrub.get().next_page;
-        let first = progress.or_else(sampled).unwrap_or(0);
+        let first = match progress {
+            Some(page) => page,
+            None => self.choose_first_page_to_scrub().await?,
+        };
         let mut next_page = None;
         for (slot, store) in self.usable_stores() {
             let listed = async {
@@ -65,6 +64,18 @@ impl<S: Storage> Shard<S> {
             last_step_tick: self.handle.periodic_ticks(),
         });
         Ok(())
+    }
+
+    /// The scrub's position is not persisted. Each startup begins at a different page, so that short-lived processes
+    /// still cover everything.
+    async fn choose_first_page_to_scrub(&self) -> Result<u64, ShardError> {
+        for (slot, store) in self.usable_stores() {
+            let sampled = store.sample_page(self.slots.sequence()).await;
+            if let Some(page) = self.none_if_store_full_or_unusable(slot, sampled)?.flatten() {
+                return Ok(page);
+            }
+        }
+        Ok(0)
     }
 
     async fn scrub_pages(&self, slot: usize, pages: &[PageId]) -> Result<(), ShardError> {

@@ -12,13 +12,13 @@ const EXTENT_BYTES: usize = 64 << 10;
 const LASTING_PAGES: u64 = 200;
 
 /// Returns an image that does not compress.
-fn random_image(page: u64, random: &mut XorShiftRng) -> PageUpdate {
+pub fn random_image(page: u64, lsn: u64, random: &mut XorShiftRng) -> PageUpdate {
     let page = PageId::new(page);
     let mut image = Page::never_written(page);
     let bytes = Vec::from_iter((0..2000).flat_map(|_| (random.next_below(1 << 32) as u32).to_le_bytes()));
     apply_op(&mut image, &Op::Initialise { kind: PageKind::new(1), special: &[] }).expect("initialised");
     apply_op(&mut image, &Op::InsertItem { slot: 0, bytes: &bytes, shifts_slots: true }).expect("it fits");
-    set_lsn_after_record(&mut image, Lsn::new(1));
+    set_lsn_after_record(&mut image, Lsn::new(lsn));
     image.set_checksum(page);
     PageUpdate::from_full_image(&image)
 }
@@ -43,7 +43,11 @@ fn a_busy_store_keeps_its_size_and_returns_the_space_when_idle_or_after_a_large_
     let options = StoreOptions { extent_bytes: EXTENT_BYTES, ..StoreOptions::default() };
     let store = block_on(PageStore::create(device, 1, options)).expect("created");
     let mut add = |pages: std::ops::Range<u64>| {
-        commit_and_clean(&store, &Vec::from_iter(pages.map(|page| random_image(page, &mut random))), false);
+        commit_and_clean(
+            &store,
+            &Vec::from_iter(pages.map(|page| random_image(page, 1, &mut random))),
+            false,
+        );
         storage.used_bytes()
     };
     let remove = |count: u64, is_eager| {

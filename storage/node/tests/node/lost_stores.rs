@@ -1,5 +1,6 @@
 //! Tests that a page store which lacks recycled records is never trusted again, however often the shard restarts.
 
+use redoubt_crash_sim::CrashSimPages;
 use redoubt_io::{Storage, block_on};
 use redoubt_node::image_offsets;
 use redoubt_node::pages::damage::Structure;
@@ -22,7 +23,14 @@ fn change_page_and_wrap_log(nodes: &mut ShardHarness, page: u64) {
     assert!(nodes.counters().chunks_recycled >= recycled_before + 8, "{:?}", nodes.counters());
 }
 
-fn restart_with_new_epoch(nodes: &mut ShardHarness, epoch: u64) {
+/// Opens a page store of a shard that has been killed.
+pub fn open_store(nodes: &ShardHarness, file: &str) -> PageStore<CrashSimPages> {
+    let id = u64::from_str_radix(&file[file.len() - 16..], 16).expect("an ID");
+    let device = block_on(nodes.storage.open_pages(file)).expect("it exists");
+    block_on(PageStore::open(device, id, StoreOptions::default())).expect("intact")
+}
+
+pub fn restart_with_new_epoch(nodes: &mut ShardHarness, epoch: u64) {
     nodes.restart(epoch);
     nodes.seal(epoch, &all_nodes());
     nodes.write_history(&all_nodes());
@@ -238,9 +246,7 @@ fn a_passing_read_fault_costs_a_lone_node_no_page() {
         write_other_pages(&mut nodes);
         nodes.storage.kill(0);
         let file = store_file(&nodes, 0);
-        let id = u64::from_str_radix(&file[file.len() - 16..], 16).expect("an ID");
-        let device = block_on(nodes.storage.open_pages(&file)).expect("it exists");
-        let store = block_on(PageStore::open(device, id, StoreOptions::default())).expect("intact");
+        let store = open_store(&nodes, &file);
         let offset = match structure {
             Structure::Leaf => {
                 let structures = block_on(store.structures()).expect("intact");

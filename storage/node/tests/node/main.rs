@@ -3,6 +3,7 @@
 
 mod cleaner;
 mod control_state;
+mod extent_usage;
 mod held_groups;
 mod log_bytes;
 mod log_recycling;
@@ -13,3 +14,4 @@ mod page_store;
 mod poll;
 mod rng;
 mod slots;
+mod start_cost;

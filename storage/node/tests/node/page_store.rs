@@ -26,7 +26,7 @@ struct Model {
 }
 
 /// Returns a page whose contents are derived from its number and version.
-fn image(page: PageId, version: Lsn) -> Page {
+pub fn image(page: PageId, version: Lsn) -> Page {
     let mut image = Page::never_written(page);
     let text = format!("page {page} version {version}").repeat(20);
     apply_op(&mut image, &Op::Initialise { kind: PageKind::new(1), special: &[] }).expect("initialised");
@@ -50,7 +50,8 @@ fn image_range(store: &PageStore<CrashSimPages>, page: u64) -> std::ops::Range<u
 fn open(storage: &CrashSimStorage) -> PageStore<CrashSimPages> {
     let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("the file is there");
     let store = block_on(PageStore::open(device, STORE_ID, options(4))).expect("a superblock is whole");
-    block_on(store.scan_index_for_free_space()).expect("the index is whole");
+    block_on(store.load_extent_usage()).expect("the file is whole");
+    block_on(store.check_part_of_index(0)).expect("the device works");
     store
 }
 
@@ -299,8 +300,9 @@ fn successive_scrubs_start_all_over_a_store_with_sparse_page_numbers() {
     let pages = Vec::from_iter((0..16).flat_map(|group| (0..50).map(move |page| (group << 24) + page)));
     drop(store_with_tree_and_journal(&storage, &pages));
     let store = open(&storage);
-    let groups =
-        BTreeSet::from_iter((100..132).map(|start| store.sampled_page(start).expect("a page") >> 24));
+    let groups = BTreeSet::from_iter(
+        (100..132).map(|start| block_on(store.sample_page(start)).expect("read").expect("a page") >> 24),
+    );
     assert_eq!(groups.len(), 16);
 }
 
