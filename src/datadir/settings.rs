@@ -369,13 +369,14 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
 }
 
 /// For a storage node on a dedicated machine, gives its shards' caches 1/32 of the machine's memory: half for pages,
-/// and half for log blocks.
+/// and half for log blocks. The caches of the page indexes may take another 1/64.
 pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
     /// The size of a block of log records in the cache, including its share of the index.
     const LOG_BLOCK_BYTES: usize = 32 << 10;
     let half_bytes = available_memory_bytes() as usize / 64 / shards.max(1);
     options.cached_pages = options.cached_pages.max(half_bytes / redoubt_page::PAGE_BYTES);
     options.cached_blocks = options.cached_blocks.max(half_bytes / LOG_BLOCK_BYTES);
+    options.raise_index_cache_limit(half_bytes);
 }
 
 /// Returns the memory that each shard of a storage node process may use to prefetch records that are scattered across
@@ -406,6 +407,9 @@ pub(crate) fn embedded_options(
     // If all blocks of a chunk fit in the cache, each is decompressed only once for the pages of a table and of its
     // indexes.
     shard.cached_blocks = shard.cached_blocks.max(shard.tail_cache_bytes / (256 << 10));
+    // Each shard has three page stores. Together, the caches of their indexes may take a sixteenth of `shared_buffers`.
+    let buffer_bytes = settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES;
+    shard.raise_index_cache_limit(buffer_bytes / 16 / (3 * shards));
     Ok(EmbeddedOptions {
         segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
         shard_options: shard,
