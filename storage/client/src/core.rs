@@ -1,6 +1,8 @@
 //! The state shared by all handles of a volume: the writer state machine, under one briefly held lock, and related
 //! state.
 
+mod outgoing;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,8 +11,8 @@ use std::time::Instant;
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, AppendBudget, Message, NodeId, RejectReason, RequestId, SegmentId, SegmentView,
-    StatusRequest, VolumeId, WriterCore, WriterEvent,
+    Address, AppendBudget, Message, NodeId, RejectReason, RequestId, SegmentId, SegmentView, StatusRequest,
+    VolumeId, WriterCore, WriterEvent,
 };
 
 use crate::budget_pool::AppendBudgetPool;
@@ -24,7 +26,7 @@ use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::read_lease::LeaseConfirmation;
 use crate::reads::ReadTracker;
 use crate::throttle::{ThrottleDriver, unlock_and_notify};
-use crate::transport::{DrainOptions, Transport};
+use crate::transport::Transport;
 use crate::waiters::{ReadyWakers, VdlWaiters};
 
 /// The bit that marks a request ID as belonging to a page read. The writer's state machine numbers its own requests
@@ -86,16 +88,6 @@ struct GroupPendingSendFlags {
     is_queued: bool,
     /// Whether records were appended to the group since the last time that all its pending messages were sent.
     has_records: bool,
-}
-
-/// The result of sending a group's outgoing messages: whether some are left, and why.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum GroupSendOutcome {
-    AllSent,
-    /// Some messages are left, because the pacing or the transport does not allow sending them yet.
-    NotYetSendable,
-    /// Some messages are left, because the byte limit was reached.
-    ByteLimitReached,
 }
 
 /// The writer state machine, and the groups that have something to send.
@@ -162,48 +154,6 @@ impl WriteState {
         std::mem::take(&mut self.buffered_bytes) > 0
     }
 
-    fn mark_active_groups_dirty(&mut self) {
-        for at in 0..self.writer.active_groups().len() {
-            let pg = self.writer.active_groups()[at];
-            if self.writer.has_any_pending_message(pg) {
-                self.mark_group_dirty(pg, false);
-            }
-        }
-    }
-
-    /// Sends one group's pending messages, round-robin over its segments, so that the copies of a batch are sent one
-    /// after another.
-    fn drain_group(
-        &mut self,
-        pg: PgId,
-        load: DrainOptions<'_>,
-        loaded_bytes: &mut usize,
-        send: &mut dyn FnMut(NodeId, Message),
-    ) -> GroupSendOutcome {
-        let mut due = self.writer.due_segments(pg, load.pacing, |node| (load.accepts_messages)(node, pg));
-        let has_records = self.dirty_flags[pg.get() as usize].has_records;
-        while !due.is_empty() {
-            if *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0) {
-                return GroupSendOutcome::ByteLimitReached;
-            }
-            self.writer.send_next_messages(due, |node, message| {
-                if let Message::Append(Append { batch: Some(batch), .. }) = &message {
-                    *loaded_bytes += batch.bytes().len();
-                }
-                send(node, message);
-            });
-            if !self.writer.has_any_pending_message(pg) {
-                return GroupSendOutcome::AllSent;
-            }
-            due = self.writer.still_due_segments(due, load.pacing);
-        }
-        if self.writer.has_any_pending_message(pg) {
-            GroupSendOutcome::NotYetSendable
-        } else {
-            GroupSendOutcome::AllSent
-        }
-    }
-
     /// Registers a protection group's segments, which must exist. The writer then asks each segment how far its log
     /// reaches, and sends the records that it lacks.
     pub(crate) fn connect_group(&mut self, pg: PgId) {
@@ -220,12 +170,13 @@ impl WriteState {
 
 impl VolumeCore {
     pub(crate) fn new(
-        writer: WriterCore,
+        mut writer: WriterCore,
         &VolumeRecord { volume, segment_pages, .. }: &VolumeRecord,
         transport: Arc<dyn Transport>,
         metadata: Arc<dyn MetadataStore>,
         membership_changes: MembershipDriver,
     ) -> Self {
+        writer.defer_encoding(outgoing::encode_on_first_use);
         let (vdl, read_floor, groups) = (writer.vdl(), writer.read_floor(), writer.group_count());
         let mut writing = WriteState {
             throttle: ThrottleDriver::new(writer.max_unacked_bytes()),
@@ -402,48 +353,6 @@ impl VolumeCore {
         drop(writing);
         questions.into_iter().for_each(|(node, question)| self.transport.send(node, question));
         self.notify_transport();
-    }
-
-    /// Passes the outgoing messages to `send`, and returns whether the byte limit left some unsent. Implements
-    /// `NodeMessageReceiver::drain_outgoing`.
-    pub(crate) fn drain_outgoing(
-        &self,
-        load: DrainOptions<'_>,
-        send: &mut dyn FnMut(NodeId, Message),
-    ) -> bool {
-        // Clear the flag first, so that anything added from now on notifies the transport again.
-        self.is_transport_notified.store(false, Ordering::Release);
-        let mut writing = self.write_state.lock();
-        let writing = &mut *writing;
-        // Only newly sent records are timed. Records that were sent earlier would appear faster than they are.
-        if writing.reset_buffered_bytes() && writing.throttle.state_machine.has_recent_bulk_writes() {
-            let now_us = writing.throttle.clock_us(Instant::now());
-            writing.throttle.state_machine.on_send(now_us, writing.writer.backlog());
-        }
-        let read_floor = self.read_floor().min(writing.writer.vdl());
-        if read_floor > writing.writer.read_floor() {
-            writing.writer.set_read_floor(read_floor);
-        }
-        if std::mem::take(&mut writing.must_send_vdl_and_read_floor) {
-            writing.writer.announce_lsns();
-            writing.mark_active_groups_dirty();
-        }
-        let (mut loaded_bytes, mut is_left) = (0, false);
-        for _ in 0..writing.dirty_groups.len() {
-            if load.max_bytes > 0 && loaded_bytes >= load.max_bytes {
-                return true;
-            }
-            let Some(pg) = writing.dirty_groups.pop_front() else { break };
-            let unsent = writing.drain_group(pg, load, &mut loaded_bytes, send);
-            is_left |= unsent == GroupSendOutcome::ByteLimitReached;
-            if unsent != GroupSendOutcome::AllSent {
-                // Requeue at the back, because VDL only advances once the records of every group are sent.
-                writing.dirty_groups.push_back(pg);
-            } else {
-                writing.dirty_flags[pg.get() as usize] = GroupPendingSendFlags::default();
-            }
-        }
-        is_left
     }
 
     /// Processes messages received from the nodes.

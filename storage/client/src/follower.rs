@@ -87,13 +87,15 @@ impl LogFollower {
         assert!(upto <= self.core.waiters.vdl(), "record {upto} may yet be voided");
         let mut stretch = RecordRange { last_lsn: after, records: Vec::new() };
         while stretch.last_lsn < upto && stretch.records.len() < MAX_RECORD_RANGE_BYTES {
-            // Grow the buffer here rather than under the lock.
+            let Some(chunk) = self.core.write_state.lock().log_tail.chunk_above(stretch.last_lsn) else {
+                break;
+            };
             let (len, spare) = (stretch.records.len(), stretch.records.spare_capacity_mut().len());
             if spare < len.min(MAX_MTR_BYTES) {
                 // Doubling would reach a size for which the allocator creates a new mapping every time.
                 stretch.records.reserve_exact((3 * len).min(MAX_RECORD_RANGE_BYTES + MAX_MTR_BYTES - len));
             }
-            if !self.core.write_state.lock().log_tail.extend_range(&mut stretch, upto) {
+            if !chunk.extend_range(&mut stretch, upto, self.core.segment_pages) {
                 break;
             }
         }
@@ -106,9 +108,11 @@ impl LogFollower {
 
     /// Allows the records up to `upto` to be dropped from memory, because this follower no longer needs them.
     pub fn release_up_to(&self, upto: Lsn) {
-        let tail = &mut self.core.write_state.lock().log_tail;
-        tail.followers.entry(self.id).and_modify(|wants| wants.released_lsn = upto);
-        tail.trim();
+        let mut writing = self.core.write_state.lock();
+        writing.log_tail.followers.entry(self.id).and_modify(|wants| wants.released_lsn = upto);
+        let trimmed = writing.log_tail.trim();
+        drop(writing);
+        drop(trimmed);
     }
 
     /// Sets how this log follower slows down writers. The setting expires after the duration `lease`, so that a hung
@@ -292,8 +296,10 @@ impl Drop for LogFollower {
     fn drop(&mut self) {
         let mut writing = self.core.write_state.lock();
         writing.log_tail.followers.remove(&self.id);
-        writing.log_tail.trim();
+        let trimmed = writing.log_tail.trim();
         self.core.update_pinned_read_floor(&mut writing);
+        drop(writing);
+        drop(trimmed);
     }
 }
 

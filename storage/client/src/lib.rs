@@ -25,6 +25,7 @@ mod ranges;
 mod read_lease;
 mod read_only;
 mod reads;
+mod staging;
 mod startup;
 mod throttle;
 mod transport;

@@ -1,18 +1,19 @@
-//! The most recently appended records of all groups, in LSN order, retained in memory for log followers.
+//! The most recently appended records of all groups, in LSN order, retained in memory for log followers. They are
+//! not encoded: a follower does that as it reads them, without the volume's lock.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Instant;
 
 use redoubt_page::{Lsn, PgId, RecordFlags, RecordHeader, encode_record};
 use redoubt_protocol::{HeldLog, Pressure};
 
 use crate::follower::{MAX_RECORD_RANGE_BYTES, RecordRange};
+use crate::staging::StagedMtr;
 use crate::throttle::FollowerBackpressure;
-use crate::volume::PendingRecord;
 
-/// The approximate size of a chunk of retained records. Records are allocated, copied under the volume's lock, and
-/// freed one chunk at a time.
-const CHUNK_BYTES: usize = 64 << 10;
+/// The approximate size of a chunk of retained records. Records are read and freed one chunk at a time.
+const CHUNK_BYTES: usize = 60 << 10;
 
 /// The state of one log follower: which records and page versions must be retained for it.
 pub(crate) struct FollowerState {
@@ -37,67 +38,84 @@ pub(crate) struct LogTail {
     pub(crate) comparison_read_points: Vec<Lsn>,
     /// How much of their logs the nodes keep for a follower that pins the read floor.
     pub(crate) held_log: HeldLog,
-    chunks: VecDeque<Chunk>,
+    chunks: VecDeque<Arc<Chunk>>,
     retained_bytes: usize,
     /// The total number of bytes ever appended.
     appended_bytes: u64,
     bytes_since_wakeup: usize,
 }
 
-/// A buffer of recent log records that holds only complete mini-transactions.
-struct Chunk {
+/// Consecutive mini-transactions. A chunk does not change while a follower has a reference to it.
+pub(crate) struct Chunk {
     previous_lsn: Lsn,
     /// The total number of bytes appended before this chunk.
     offset_bytes: u64,
-    records: Vec<u8>,
-    /// For each mini-transaction, the LSN of its last record and its end offset in `records`.
-    mtr_ends: Vec<(Lsn, usize)>,
+    len_bytes: usize,
+    /// Each mini-transaction, with the LSN of its last record.
+    mtrs: Vec<(Lsn, StagedMtr)>,
 }
+
+/// Chunks that were removed from the log tail.
+#[must_use = "freeing takes time for each record, so drop them after releasing the volume's lock"]
+#[derive(Default)]
+pub(crate) struct TrimmedChunks(Vec<Arc<Chunk>>);
 
 impl Chunk {
     fn last_lsn(&self) -> Lsn {
-        self.mtr_ends.last().map_or(self.previous_lsn, |(lsn, _)| *lsn)
+        self.mtrs.last().map_or(self.previous_lsn, |(lsn, _)| *lsn)
     }
 
-    /// The last mini-transaction that ends at or below `lsn`: its last LSN, and its end offset in `records`.
+    /// The last LSN of the last mini-transaction that ends at or below `lsn`, and the number of mini-transactions up to
+    /// there.
     fn last_mtr_end(&self, lsn: Lsn) -> (Lsn, usize) {
-        let count = self.mtr_ends.partition_point(|(end, _)| *end <= lsn);
-        self.mtr_ends[..count].last().copied().unwrap_or((self.previous_lsn, 0))
+        let count = self.mtrs.partition_point(|(end, _)| *end <= lsn);
+        (self.mtrs[..count].last().map_or(self.previous_lsn, |(end, _)| *end), count)
+    }
+
+    /// Encodes this chunk's records that continue a range, up to the LSN `upto`. Returns whether there were any.
+    pub(crate) fn extend_range(&self, stretch: &mut RecordRange, upto: Lsn, segment_pages: u64) -> bool {
+        let ((after, start), (upto, end)) = (self.last_mtr_end(stretch.last_lsn), self.last_mtr_end(upto));
+        if after != stretch.last_lsn || upto <= after {
+            return false;
+        }
+        let mtrs = &self.mtrs[start..end];
+        stretch.records.reserve(mtrs.iter().map(|(_, mtr)| mtr.len_bytes()).sum());
+        for (cpl, mtr) in mtrs {
+            for (record, records_left) in mtr.clone().zip((0..mtr.len() as u64).rev()) {
+                let header = RecordHeader {
+                    lsn: Lsn::new(cpl.get() - records_left),
+                    page_id: record.page,
+                    pg: PgId::new((record.page.get() / segment_pages) as u32),
+                    prev_pg_lsn: stretch.last_lsn,
+                    prev_page_lsn: record.prev_page_lsn,
+                    prev_volume_lsn: stretch.last_lsn,
+                    flags: if records_left == 0 { RecordFlags::CPL } else { RecordFlags::NONE },
+                };
+                encode_record(&header, &record.ops, &mut stretch.records);
+                stretch.last_lsn = header.lsn;
+            }
+        }
+        true
     }
 }
 
 impl LogTail {
-    /// Appends a mini-transaction's records. `first` is the LSN of its first record, and `last` is the LSN of the
-    /// record before that.
-    pub(crate) fn push(&mut self, mut last: Lsn, first: Lsn, records: &[PendingRecord], segment_pages: u64) {
-        if self.chunks.back().is_none_or(|chunk| chunk.records.len() >= CHUNK_BYTES - CHUNK_BYTES / 16) {
-            self.trim();
-            let (records, mtr_ends) =
-                (Vec::with_capacity(CHUNK_BYTES), Vec::with_capacity(CHUNK_BYTES / 128));
-            self.chunks.push_back(Chunk {
-                previous_lsn: last,
-                offset_bytes: self.appended_bytes,
-                records,
-                mtr_ends,
-            });
+    /// Appends a mini-transaction. `previous_lsn` is the LSN of the record before it, and `cpl` that of its last record.
+    pub(crate) fn push(&mut self, previous_lsn: Lsn, cpl: Lsn, mtr: StagedMtr) -> TrimmedChunks {
+        let (bytes, mut trimmed) = (mtr.len_bytes(), TrimmedChunks::default());
+        match self.chunks.back_mut().and_then(Arc::get_mut).filter(|chunk| chunk.len_bytes < CHUNK_BYTES) {
+            Some(chunk) => {
+                chunk.mtrs.push((cpl, mtr));
+                chunk.len_bytes += bytes;
+            }
+            None => {
+                trimmed = self.trim();
+                let mut mtrs = Vec::with_capacity(self.chunks.back().map_or(1, |chunk| chunk.mtrs.len()));
+                mtrs.push((cpl, mtr));
+                let offset_bytes = self.appended_bytes;
+                self.chunks.push_back(Arc::new(Chunk { previous_lsn, offset_bytes, len_bytes: bytes, mtrs }));
+            }
         }
-        let chunk = self.chunks.back_mut().expect("there is one now");
-        let (before_bytes, mut lsn) = (chunk.records.len(), first);
-        for (at, record) in records.iter().enumerate() {
-            let header = RecordHeader {
-                lsn,
-                page_id: record.page,
-                pg: PgId::new((record.page.get() / segment_pages) as u32),
-                prev_pg_lsn: last,
-                prev_page_lsn: record.prev_page_lsn,
-                prev_volume_lsn: last,
-                flags: if at + 1 == records.len() { RecordFlags::CPL } else { RecordFlags::NONE },
-            };
-            encode_record(&header, record.ops.as_bytes(), &mut chunk.records);
-            (last, lsn) = (lsn, lsn.next());
-        }
-        chunk.mtr_ends.push((last, chunk.records.len()));
-        let bytes = chunk.records.len() - before_bytes;
         self.retained_bytes += bytes;
         self.appended_bytes += bytes as u64;
         self.bytes_since_wakeup += bytes;
@@ -105,6 +123,7 @@ impl LogTail {
             self.bytes_since_wakeup = 0;
             self.followers.values().for_each(|wants| (wants.waker)());
         }
+        trimmed
     }
 
     /// The limit on the write rate that each lagging log follower imposes.
@@ -121,9 +140,10 @@ impl LogTail {
         })
     }
 
-    /// Drops the in-memory chunks of log records that no log follower needs. The chunk being filled is kept as long as
+    /// Removes the in-memory chunks of log records that no log follower needs. The chunk being filled is kept as long as
     /// there are followers.
-    pub(crate) fn trim(&mut self) {
+    pub(crate) fn trim(&mut self) -> TrimmedChunks {
+        let mut trimmed = TrimmedChunks::default();
         while self.chunks.len() > usize::from(!self.followers.is_empty()) {
             let oldest = &self.chunks[0];
             if self.followers.values().any(|wants| {
@@ -131,9 +151,10 @@ impl LogTail {
             }) {
                 break;
             }
-            self.retained_bytes -= oldest.records.len();
-            self.chunks.pop_front();
+            self.retained_bytes -= oldest.len_bytes;
+            trimmed.0.extend(self.chunks.pop_front());
         }
+        trimmed
     }
 
     /// The approximate number of bytes retained above `after`.
@@ -142,17 +163,8 @@ impl LogTail {
         self.chunks.get(first).map_or(0, |chunk| (self.appended_bytes - chunk.offset_bytes) as usize)
     }
 
-    /// Extends a range of log records with the following ones from a single in-memory chunk of the log tail, up to the
-    /// LSN `upto`. Returns whether any were added.
-    pub(crate) fn extend_range(&self, stretch: &mut RecordRange, upto: Lsn) -> bool {
-        let at = self.chunks.partition_point(|chunk| chunk.last_lsn() <= stretch.last_lsn);
-        let Some(chunk) = self.chunks.get(at) else { return false };
-        let ((after, start), (upto, end)) = (chunk.last_mtr_end(stretch.last_lsn), chunk.last_mtr_end(upto));
-        let goes_on = after == stretch.last_lsn && upto > after;
-        if goes_on {
-            stretch.records.extend_from_slice(&chunk.records[start..end]);
-            stretch.last_lsn = upto;
-        }
-        goes_on
+    /// The oldest chunk that has a record above `after`.
+    pub(crate) fn chunk_above(&self, after: Lsn) -> Option<Arc<Chunk>> {
+        self.chunks.get(self.chunks.partition_point(|chunk| chunk.last_lsn() <= after)).cloned()
     }
 }

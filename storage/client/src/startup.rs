@@ -143,8 +143,10 @@ impl NodeMessageReceiver {
         self.shared.message_arrived.notify_all();
     }
 
-    /// Passes the writer's outgoing messages to `send`, under the volume's lock. Returns whether some were held back by
-    /// the limit `load.max_bytes`.
+    /// Passes the writer's outgoing messages to `send`. Their records are encoded on this thread, after the volume's lock
+    /// is released. Returns whether some were held back by the limit `load.max_bytes`.
+    ///
+    /// Calls for the same protection group must not overlap, or its batches may be passed on out of order.
     pub fn drain_outgoing(&self, load: DrainOptions<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
         self.shared.core.get().is_some_and(|core| {
             !core.is_recovering.load(Ordering::Acquire) && core.drain_outgoing(load, send)

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, ChangeStatus, CopyCount, NewRecord, NodeId, SegmentView};
+use redoubt_protocol::{Address, ChangeStatus, CopyCount, NodeId, SegmentView};
 
 use crate::budget_pool::ReservedBudget;
 use crate::core::VolumeCore;
@@ -13,6 +13,7 @@ use crate::error::VolumeError;
 use crate::follower::LogFollower;
 use crate::ranges::{self, FilteredScanState};
 use crate::reads::PageSource;
+use crate::staging::StagedMtr;
 use crate::throttle::{count_appended_bytes, must_wait_for_throttle};
 
 pub use redoubt_protocol::AppendedMtr;
@@ -245,6 +246,7 @@ impl Volume {
             );
             record.prev_page_lsn = Lsn::ZERO;
         }
+        let staged = StagedMtr::copy_of(records);
         let mut writing = self.core.write_state.lock();
         let segment_pages = self.core.segment_pages;
         for record in records.iter() {
@@ -252,22 +254,19 @@ impl Volume {
         }
         let must_leave = writing
             .add_buffered_bytes(records.iter().map(|record| record.ops.as_bytes().len() as u64).sum::<u64>());
-        let new = records.iter().map(|record| NewRecord {
-            page: record.page,
-            prev_page_lsn: record.prev_page_lsn,
-            ops: record.ops.as_bytes(),
-        });
+        let for_followers = (!writing.log_tail.followers.is_empty()).then(|| staged.clone());
         let budget = budget.into_budget(&mut writing);
         let before_bytes = writing.writer.unacked_bytes();
-        let appended = writing.writer.append(budget, new, stamp);
+        let appended = writing.writer.append_staged(budget, staged, stamp);
         count_appended_bytes(writing.writer.unacked_bytes() - before_bytes);
         self.core.budget_pool.refill(&mut writing);
         writing.disk_full.record_wait_if_freeing_space(appended.cpl);
-        if !writing.log_tail.followers.is_empty() {
-            let last = writing.previous_lsn(appended.first_lsn);
-            writing.log_tail.push(last, appended.first_lsn, records, segment_pages);
-        }
+        let trimmed = for_followers.map(|staged| {
+            let previous_lsn = writing.previous_lsn(appended.first_lsn);
+            writing.log_tail.push(previous_lsn, appended.cpl, staged)
+        });
         drop(writing);
+        drop(trimmed);
         if must_leave {
             self.core.notify_transport();
         }

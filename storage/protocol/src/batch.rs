@@ -16,9 +16,6 @@ pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// The initial capacity of a batch summary's list of CPLs (LSNs that end a mini-transaction), enough for a short
 /// transaction.
 const INITIAL_CPL_CAPACITY: usize = 16;
-/// The extra capacity of a batch buffer, so that a batch can be this much longer than the previous one without a
-/// reallocation.
-const SPARE_CAPACITY_BYTES: usize = 256;
 
 /// A run of records of one protection group with consecutive LSNs, each directly following the previous one in the
 /// volume.
@@ -305,12 +302,9 @@ impl BatchBuilder {
         self.summary.is_none()
     }
 
-    /// Returns the batch, or `None` if no record was appended. The builder is left empty, with capacity for a batch of
-    /// the same size.
+    /// Returns the batch, or `None` if no record was appended. The builder is left empty.
     pub fn take(&mut self) -> Option<RecordBatch> {
         let summary = Arc::new(self.summary.take()?);
-        let capacity = self.bytes.len() + SPARE_CAPACITY_BYTES;
-        let bytes = core::mem::replace(&mut self.bytes, Vec::with_capacity(capacity));
-        Some(RecordBatch::new(SharedBytes::from(bytes), summary))
+        Some(RecordBatch::new(SharedBytes::from(core::mem::take(&mut self.bytes)), summary))
     }
 }

@@ -114,6 +114,7 @@ pub use wall_clock::{
 };
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{
-    AppendBudget, AppendedMtr, InitialGroupState, LSN_ALLOCATION_LIMIT, MIN_UNACKED_LIMIT_BYTES, NewRecord,
-    SegmentView, SegmentsWithDueMessages, SendPacing, WriterCore, WriterEvent, WriterStart,
+    AppendBudget, AppendedMtr, DeferEncodingFn, InitialGroupState, LSN_ALLOCATION_LIMIT, LazyBatch,
+    MIN_UNACKED_LIMIT_BYTES, NewRecord, OutgoingMessage, SegmentView, SegmentsWithDueMessages, SendPacing,
+    StagedRecord, UnencodedBatch, WriterCore, WriterEvent, WriterStart,
 };

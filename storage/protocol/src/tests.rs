@@ -6,6 +6,7 @@ mod changes;
 mod checkers;
 mod codec_tables;
 mod early_read_tables;
+mod encoding_tables;
 mod fuzz_targets;
 mod history_tables;
 mod hostile;

@@ -3,6 +3,7 @@
 mod backlog;
 mod bad_blocks;
 mod basics;
+mod concurrency;
 mod corruption;
 mod counting;
 mod failures;
@@ -13,6 +14,7 @@ mod inspection;
 mod kills;
 mod model;
 mod recycling;
+mod sessions;
 mod startup;
 
 use redoubt_crash_sim::CrashSimStorage;

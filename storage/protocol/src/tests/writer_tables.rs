@@ -64,7 +64,7 @@ pub(super) fn status(segment: u64, scl: u64, history: u64, membership: u64) -> S
     }
 }
 
-fn writer() -> WriterCore {
+pub(super) fn writer() -> WriterCore {
     let mut core = WriterCore::open(writer_start());
     (1..=6).for_each(|s| connect(&mut core, s, 9));
     (7..=12).for_each(|s| connect(&mut core, s, 6));
@@ -72,7 +72,7 @@ fn writer() -> WriterCore {
 }
 
 /// Appends one mini-transaction that changes these pages. Returns its first and last LSN.
-fn append(core: &mut WriterCore, pages: &[u64]) -> (u64, u64) {
+pub(super) fn append(core: &mut WriterCore, pages: &[u64]) -> (u64, u64) {
     let ops = sample_ops();
     let budget = core.reserve_append_budget(pages.len() as u32, (ops.as_bytes().len() * pages.len()) as u64);
     let records = pages.iter().map(|page| NewRecord {

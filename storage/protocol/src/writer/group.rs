@@ -1,10 +1,12 @@
 //! The writer's state for one protection group: its batches, segments and PGCL.
 
+use ::bytes::Bytes;
+
 use super::*;
 
+use super::batches::{ClosedBatch, OpenBatch};
 use super::link::{LinkState, SegmentLink, SendContext};
 use super::positions::SegmentView;
-use crate::batch::{BatchBuilder, RecordBatch};
 use crate::ids::SegmentId;
 use crate::quorum::QuorumSet;
 use redoubt_page::MembershipEpoch;
@@ -23,9 +25,9 @@ pub(super) struct ProtectionGroupState {
     repair_quorum: Option<QuorumSet>,
     segment_links: Vec<SegmentLink>,
     /// The records that have not been sent yet.
-    open_batch: BatchBuilder,
+    open_batch: OpenBatch,
     /// The batches that may still have to be sent to some segment, oldest first.
-    retained_batches: VecDeque<RecordBatch>,
+    retained_batches: VecDeque<ClosedBatch>,
     /// The sequence number of the oldest retained batch, counted from the writer's start.
     first_batch_seq: u64,
     /// The number of retained batches that a write quorum has acknowledged. They are retained only for slow segments.
@@ -53,7 +55,7 @@ impl ProtectionGroupState {
             pending_membership: None,
             expected_membership: None,
             repair_quorum: None,
-            open_batch: BatchBuilder::default(),
+            open_batch: OpenBatch::default(),
             retained_batches: VecDeque::new(),
             first_batch_seq: 0,
             acked_batch_count: 0,
@@ -110,19 +112,18 @@ impl ProtectionGroupState {
     }
 
     /// Appends a record to the open batch, and returns its encoded length.
-    pub(super) fn push(&mut self, header: &RecordHeader, ops: &[u8]) -> usize {
-        let room_bytes = BATCH_TARGET_BYTES.saturating_sub(self.open_batch.len_bytes());
-        if MAX_RECORD_HEADER_BYTES + ops.len() > room_bytes && encoded_len(header, ops.len()) > room_bytes {
-            self.close_batch();
+    pub(super) fn push(&mut self, header: RecordHeader, ops: Bytes, defer: DeferEncodingFn) -> usize {
+        let len_bytes = encoded_len(&header, ops.len());
+        if self.open_batch.len_bytes() + len_bytes > BATCH_TARGET_BYTES {
+            self.close_batch(defer);
         }
-        let before_bytes = self.open_batch.len_bytes();
-        self.open_batch.push(header, ops);
+        self.open_batch.push(header, ops, len_bytes);
         self.last_lsn = header.lsn;
-        self.open_batch.len_bytes() - before_bytes
+        len_bytes
     }
 
-    fn close_batch(&mut self) {
-        if let Some(batch) = self.open_batch.take() {
+    fn close_batch(&mut self, defer: DeferEncodingFn) {
+        if let Some(batch) = self.open_batch.close(defer) {
             self.retained_batches.push_back(batch);
         }
     }
@@ -228,7 +229,7 @@ impl ProtectionGroupState {
         &mut self,
         at: usize,
         context: &SendContext<'_>,
-        send: &mut impl FnMut(NodeId, Message),
+        send: &mut impl FnMut(NodeId, OutgoingMessage),
     ) {
         let link = &mut self.segment_links[at];
         let (node, to) = (link.node, Address { pg: self.pg, segment: link.segment });
@@ -237,40 +238,39 @@ impl ProtectionGroupState {
             return link
                 .take_handshake_request(to, context, newest)
                 .into_iter()
-                .for_each(|question| send(node, question));
+                .for_each(|question| send(node, OutgoingMessage::without_records(question)));
         }
-        let batch = self.next_batch(at);
+        let batch = self.next_batch(at, context.defer_encoding);
         let link = &mut self.segment_links[at];
         // A damaged segment would take this tail for all that it needs (README, rule 31).
         link.must_send_vdl_and_read_floor &= !link.is_damaged || link.scl <= self.tail_lsn;
         if batch.is_none() && !link.must_send_vdl_and_read_floor {
             if core::mem::take(&mut link.must_query_vdl_and_read_floor) {
-                send(node, Message::StatusRequest(StatusRequest { to, request: context.request }));
+                let question = Message::StatusRequest(StatusRequest { to, request: context.request });
+                send(node, OutgoingMessage::without_records(question));
             }
             return;
         }
         link.sent_vdl_and_read_floor = Some((context.vdl, context.read_floor));
         link.must_send_vdl_and_read_floor = false;
-        send(
-            node,
-            Message::Append(Append {
-                to,
-                epochs: Epochs { volume: context.volume_epoch, membership: link.membership_epoch },
-                vdl: context.vdl,
-                pg_tail: self.tail_lsn,
-                read_floor: context.read_floor,
-                batch,
-            }),
-        );
+        let header = Append {
+            to,
+            epochs: Epochs { volume: context.volume_epoch, membership: link.membership_epoch },
+            vdl: context.vdl,
+            pg_tail: self.tail_lsn,
+            read_floor: context.read_floor,
+            batch: None,
+        };
+        send(node, OutgoingMessage::append(header, batch));
     }
 
     /// Returns the next batch to send to the segment at index `at`, skipping batches that the segment already has. If
     /// the next batch is still being filled, it is closed now, at the moment of sending.
     #[inline]
-    fn next_batch(&mut self, at: usize) -> Option<RecordBatch> {
+    fn next_batch(&mut self, at: usize, defer: DeferEncodingFn) -> Option<ClosedBatch> {
         loop {
             if self.segment_links[at].next_batch_seq >= self.end_batch_seq() {
-                self.close_batch();
+                self.close_batch(defer);
             }
             let link = &mut self.segment_links[at];
             // Batches dropped in the meantime are durable on a write quorum, and the segment gets them from its peers.
@@ -279,7 +279,7 @@ impl ProtectionGroupState {
                 usize::try_from(link.next_batch_seq - self.first_batch_seq).expect("batches fit in memory");
             let batch = self.retained_batches.get(index)?;
             link.next_batch_seq += 1;
-            if batch.summary().last_lsn() > link.scl {
+            if batch.last_lsn > link.scl {
                 return Some(batch.clone());
             }
         }
@@ -300,7 +300,7 @@ impl ProtectionGroupState {
 
     pub(super) fn on_tick(&mut self) {
         let (first_seq, last) = (self.first_batch_seq, self.last_lsn);
-        let released = self.retained_batches.front().map_or(Lsn::ZERO, |batch| batch.summary().prev_pg_lsn());
+        let released = self.retained_batches.front().map_or(Lsn::ZERO, |batch| batch.prev_pg_lsn);
         for link in &mut self.segment_links {
             if link.on_tick() {
                 // Resend from the segment's SCL, since `next_batch` skips what it has. Not if it has a gap that only
@@ -354,8 +354,8 @@ impl ProtectionGroupState {
                 !link.is_ready() || link.must_send_vdl_and_read_floor || !is_confirmed || link.scl < last;
         }
         if !is_awake && self.open_batch.is_empty() {
-            // Free the builder, which keeps capacity for a batch as large as the last.
-            self.open_batch = BatchBuilder::default();
+            // Free the open batch, which keeps capacity for a batch as large as the last.
+            self.open_batch = OpenBatch::default();
             self.drop_acked_batches(0);
             self.retained_batches.shrink_to_fit();
         }
@@ -411,15 +411,15 @@ impl ProtectionGroupState {
             return false;
         }
         if bugs.has(InjectedBug::FirstAckCoversAllBatches) {
-            reached = self.retained_batches.back().map_or(reached, |batch| batch.summary().last_lsn());
+            reached = self.retained_batches.back().map_or(reached, |batch| batch.last_lsn);
         }
         self.pgcl = reached;
         self.segment_links.iter_mut().for_each(|l| l.is_in_fastest_quorum = l.scl >= reached);
         while let Some(batch) = self.retained_batches.get(self.acked_batch_count) {
-            if batch.summary().last_lsn() > reached {
+            if batch.last_lsn > reached {
                 break;
             }
-            self.acked_batch_bytes += batch.bytes().len() as u64;
+            self.acked_batch_bytes += batch.len_bytes as u64;
             self.acked_batch_count += 1;
         }
         true
@@ -431,13 +431,13 @@ impl ProtectionGroupState {
     pub(super) fn drop_acked_batches(&mut self, max_bytes: u64) {
         while self.acked_batch_count > 0 {
             let Some(batch) = self.retained_batches.front() else { break };
-            let (seq, last) = (self.first_batch_seq, batch.summary().last_lsn());
+            let (seq, last) = (self.first_batch_seq, batch.last_lsn);
             let awaited =
                 |l: &SegmentLink| l.state != LinkState::Down && l.next_batch_seq <= seq && l.scl < last;
             if self.acked_batch_bytes <= max_bytes && self.segment_links.iter().any(awaited) {
                 break;
             }
-            self.acked_batch_bytes -= batch.bytes().len() as u64;
+            self.acked_batch_bytes -= batch.len_bytes as u64;
             self.acked_batch_count -= 1;
             self.first_batch_seq += 1;
             self.retained_batches.pop_front();

@@ -14,6 +14,7 @@ pub(super) struct SendContext<'a> {
     pub(super) history: &'a Arc<TruncationHistory>,
     pub(super) vdl: Lsn,
     pub(super) read_floor: Lsn,
+    pub(super) defer_encoding: DeferEncodingFn,
 }
 
 /// The handshake step that a segment must complete before it accepts records. Each step's request is sent once, and is

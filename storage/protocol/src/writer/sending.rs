@@ -27,14 +27,14 @@ impl WriterCore {
         self.send_next_messages(SegmentsWithDueMessages { pg: to.pg, segment_mask }, |_, message| {
             next = Some(message)
         });
-        next
+        next.map(OutgoingMessage::finish)
     }
 
     /// Passes the next message for each of these segments to `send`, if it has one.
     pub fn send_next_messages(
         &mut self,
         SegmentsWithDueMessages { pg, mut segment_mask }: SegmentsWithDueMessages,
-        mut send: impl FnMut(NodeId, Message),
+        mut send: impl FnMut(NodeId, OutgoingMessage),
     ) {
         let Some(group) = self.groups.get_mut(pg.get() as usize).filter(|_| self.fencing_epoch.is_none())
         else {
@@ -47,6 +47,7 @@ impl WriterCore {
                 history: &self.history,
                 vdl: self.vdl,
                 read_floor: self.read_floor,
+                defer_encoding: self.defer_encoding,
             };
             group.send_next_message(segment_mask.trailing_zeros() as usize, &context, &mut send);
             self.next_request_id += 1;
