@@ -1,5 +1,6 @@
 //! Maintains the connections to one node, one per shard, and reconnects whenever one of them ends.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use redoubt_page::PgId;
@@ -21,7 +22,7 @@ const RETRY_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_millis(50), 
 
 pub(crate) struct NodeConnector {
     pub(crate) node: NodeId,
-    address: Option<NodeAddress>,
+    address: Option<Arc<NodeAddress>>,
     /// The incarnation of the node that was last connected.
     last_incarnation: Option<u64>,
     /// The connection to each shard. Empty between attempts.
@@ -49,6 +50,15 @@ impl NodeConnector {
 
     pub(crate) fn is_up(&self) -> bool {
         self.is_up
+    }
+
+    /// The address of the current or the last connection attempt.
+    pub(crate) fn address(&self) -> Option<&Arc<NodeAddress>> {
+        self.address.as_ref()
+    }
+
+    pub(crate) fn shard_of_link(&self, link: SenderId) -> Option<usize> {
+        self.links.iter().position(|own| *own == link)
     }
 
     pub(crate) fn has_link(&self, link: SenderId) -> bool {
@@ -82,7 +92,8 @@ impl NodeConnector {
                 (away / 300).clamp(LOOKUP_INTERVAL_BOUNDS.1, MAX_LOOKUP_INTERVAL),
             );
         let Some(address) = resolver.get_cached_address_and_refresh(self.node) else { return };
-        if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.next_connect_at) {
+        if self.address.as_deref() == Some(&address) && (!self.links.is_empty() || now < self.next_connect_at)
+        {
             return;
         }
         self.disconnect(endpoint, now);
@@ -96,7 +107,7 @@ impl NodeConnector {
                 }
             }
         }
-        self.address = Some(address);
+        self.address = Some(Arc::new(address));
     }
 
     /// Handles the opening of one of the node's connections. Returns whether the node has just become fully connected.
@@ -131,7 +142,6 @@ impl NodeConnector {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicU16, Ordering};
 
     use super::*;

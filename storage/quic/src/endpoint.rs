@@ -1,4 +1,4 @@
-//! The QUIC connections of one socket. The endpoint has no thread and does no I/O: its owner passes in datagrams and
+//! A set of QUIC connections on one socket. The endpoint has no thread and does no I/O: its owner passes in datagrams and
 //! the time, and sends the datagrams that it produces.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::config;
 use crate::error::{LinkError, QuicError};
 use crate::link::{Link, LinkEvent, LinkSetupState};
 use crate::links::Links;
-use crate::socket::{IncomingDatagrams, MAX_SYSCALL_BYTES, OutgoingDatagrams, Socket};
+use crate::socket::{Datagram, MAX_SYSCALL_BYTES, OutgoingDatagrams, Socket};
 use crate::tls::{Identity, MemberName};
 
 /// The maximum number of connections on one endpoint.
@@ -32,10 +32,15 @@ pub(crate) struct Endpoint {
     /// The version of the member allowlist against which the idle connections were last checked.
     allowlist_version: u64,
     incarnation: u64,
+    can_probe_mtu: bool,
     /// The connections, keyed by an ID that is never reused.
     pub(crate) links: Links,
     link_ids: BTreeMap<ConnectionHandle, SenderId>,
     last_link_id: u64,
+}
+
+fn new_quic_endpoint(server: Option<Arc<ServerConfig>>, can_probe_mtu: bool) -> quinn_proto::Endpoint {
+    quinn_proto::Endpoint::new(Arc::new(config::endpoint_config()), server, can_probe_mtu, None)
 }
 
 impl Endpoint {
@@ -49,12 +54,8 @@ impl Endpoint {
         let server_config = ServerConfig::with_crypto(Arc::new(identity.server_config()?));
         let server = incarnation.map(|_| Arc::new(server_config.clone()));
         Ok(Self {
-            quic: quinn_proto::Endpoint::new(
-                Arc::new(config::endpoint_config()),
-                server,
-                socket.can_probe_mtu(),
-                None,
-            ),
+            quic: new_quic_endpoint(server, socket.can_probe_mtu()),
+            can_probe_mtu: socket.can_probe_mtu(),
             client_config: ClientConfig::new(Arc::new(identity.client_config()?)),
             server_config,
             local_name: identity.name(),
@@ -65,6 +66,20 @@ impl Endpoint {
             link_ids: BTreeMap::new(),
             last_link_id: 0,
         })
+    }
+
+    /// Creates an endpoint for outgoing connections with the same identity, for the same socket. The socket's owner must
+    /// pass each datagram to the right endpoint.
+    pub(crate) fn new_client(&self) -> Self {
+        Self {
+            quic: new_quic_endpoint(None, self.can_probe_mtu),
+            client_config: self.client_config.clone(),
+            server_config: self.server_config.clone(),
+            allowlist: self.allowlist.clone(),
+            links: Links::default(),
+            link_ids: BTreeMap::new(),
+            ..*self
+        }
     }
 
     /// Starts connecting to one shard of a node.
@@ -97,10 +112,10 @@ impl Endpoint {
     pub(crate) fn process_datagrams_and_timers(
         &mut self,
         now: Instant,
-        incoming: &mut IncomingDatagrams,
+        datagrams: &mut Vec<Datagram>,
         outgoing: &mut OutgoingDatagrams,
     ) {
-        for (meta, datagram) in incoming.datagrams.drain(..) {
+        for (meta, datagram) in datagrams.drain(..) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
             outgoing.add(|answer| {
                 let event = self.quic.handle(now, meta.addr, meta.dst_ip, ecn, datagram, answer)?;

@@ -18,6 +18,8 @@ mod frames;
 mod inbound;
 mod link;
 mod links;
+mod node_connections;
+mod queues;
 mod server;
 mod socket;
 pub mod tls;

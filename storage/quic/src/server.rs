@@ -172,7 +172,11 @@ impl OutboundTransport for ShardServer {
             network.socket.receive(&mut network.incoming);
         }
         let now = Instant::now();
-        network.endpoint.process_datagrams_and_timers(now, &mut network.incoming, &mut network.outgoing);
+        network.endpoint.process_datagrams_and_timers(
+            now,
+            &mut network.incoming.datagrams,
+            &mut network.outgoing,
+        );
         network.maintain_connections(now);
         network.deliver_to_shard();
         if now >= network.next_poll_at {

@@ -33,9 +33,12 @@ pub(crate) struct OutgoingDatagrams {
     spare_buffers: Vec<Vec<u8>>,
 }
 
+/// A received datagram, with its source address.
+pub(crate) type Datagram = (RecvMeta, BytesMut);
+
 /// Received datagrams, and the buffer for further ones.
 pub(crate) struct IncomingDatagrams {
-    pub(crate) datagrams: Vec<(RecvMeta, BytesMut)>,
+    pub(crate) datagrams: Vec<Datagram>,
     receive_buffer: Vec<u8>,
 }
 
@@ -46,6 +49,10 @@ impl Default for IncomingDatagrams {
 }
 
 impl OutgoingDatagrams {
+    pub(crate) fn len_bytes(&self) -> usize {
+        self.queued.iter().map(|(transmit, _)| transmit.size).sum()
+    }
+
     /// Queues the datagram that `make` writes, if any. Returns whether it wrote one.
     pub(crate) fn add(&mut self, make: impl FnOnce(&mut Vec<u8>) -> Option<Transmit>) -> bool {
         let mut bytes = self.spare_buffers.pop().unwrap_or_default();

@@ -1,11 +1,10 @@
 //! The writer's side of the transport: one socket, with a connection to each shard of each node.
 //!
 //! A thread that has something to send builds and sends the datagrams itself. One background thread receives, runs
-//! timers and connects, and another compresses large batches. The lock on the connections is taken before the volume's
-//! lock, and is not held during a system call or while a batch is compressed.
+//! timers and connects, and another compresses large batches. The one lock protects only the [`Queues`]. It is
+//! not held during a call of the volume, or while records are encoded, compressed, encrypted or sent.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
@@ -18,15 +17,13 @@ use futures_util::task::AtomicWaker;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_client::{DrainOptions, NodeMessageReceiver, Transport};
 use redoubt_io::{SocketWatch, block_on_with_poll};
-use redoubt_node::log::compression::BlockCompressor;
-use redoubt_protocol::{GapFillSender, Message, NodeId, SendPacing};
+use redoubt_protocol::{Message, NodeId, SendPacing};
 
 use crate::addresses::{AddressDirectory, Resolver};
-use crate::batch_compression::CompressionQueue;
-use crate::dialler::NodeConnector;
 use crate::endpoint::Endpoint;
 use crate::error::QuicError;
-use crate::link::{LinkEvent, StreamKind};
+use crate::node_connections::Route;
+use crate::queues::Queues;
 use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
 use crate::tls::Identity;
 
@@ -36,8 +33,14 @@ const MAX_DRAIN_BYTES: usize = 4 << 20;
 /// The maximum number of bytes that a sending thread compresses itself. Compressing this much takes about as long as
 /// waking the compression thread.
 const INLINE_COMPRESSION_BYTES: usize = 32 << 10;
-/// The maximum number of messages queued for one node while it is not connected.
-const MAX_QUEUED_MESSAGES: usize = 16 * 1024;
+/// How often a thread looks for something to send before it leaves the rest to the receive thread. Other threads queue
+/// more while it works, and a session must get back to its client.
+const SEND_ROUNDS: usize = 2;
+/// Once a thread has built this many bytes of datagrams, it sends them before it turns to the next node. If another
+/// thread's later packets overtook many of them, they would count as lost.
+const MAX_UNSENT_BYTES: usize = 32 << 10;
+/// How long a transport that is stopping waits for a node's connections in order to close them.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the writer sends the volume durable LSN (VDL) and the read floor to the storage nodes if they have
 /// changed, and checks whether it has been fenced.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
@@ -68,7 +71,9 @@ pub struct QuicTransport {
 struct TransportShared {
     socket: Socket,
     receiver: NodeMessageReceiver,
-    connections: Mutex<Connections>,
+    queues: Mutex<Queues>,
+    /// Signalled when a sender has returned a node's connections. Only a transport that is stopping waits for that.
+    connections_returned: Condvar,
     /// The condition variable that wakes the thread which compresses batches.
     compression_needed: Condvar,
     receive_thread_waker: AtomicWaker,
@@ -76,24 +81,6 @@ struct TransportShared {
     max_batches_in_flight: AtomicUsize,
     is_receive_thread_notified: AtomicBool,
     is_stopped: AtomicBool,
-}
-
-struct Connections {
-    endpoint: Endpoint,
-    /// The nodes, each with the messages queued until it is connected.
-    nodes: Vec<(NodeConnector, Vec<Message>)>,
-    /// When records are next sent to the segments outside the fastest write quorum, or `None` if they have been sent
-    /// everything.
-    next_slow_segment_send_at: Option<Instant>,
-    /// When the receive thread's timer wakes it, or `None` while it is awake.
-    receive_thread_wake_at: Option<Instant>,
-    outgoing_message_buffer: Vec<(NodeId, Message)>,
-    /// Pending requests to collect outgoing messages from the volume client. They are put off while a batch of records
-    /// is waiting to be compressed, so that the next batches grow meanwhile.
-    deferred_message_drains: VecDeque<SendPacing>,
-    compression_queue: CompressionQueue,
-    /// The batch compressor, or `None` while a thread is using it.
-    compressor: Option<BlockCompressor>,
 }
 
 impl QuicTransport {
@@ -109,20 +96,12 @@ impl QuicTransport {
     ) -> Result<Arc<Self>, QuicError> {
         let socket = Socket::bind((addresses.local_address(), 0).into())?;
         nodes.iter().for_each(|node| receiver.on_disconnected(*node));
-        let connections = Mutex::new(Connections {
-            endpoint: Endpoint::new(identity, &socket, None)?,
-            nodes: nodes.iter().map(|node| (NodeConnector::new(*node), Vec::new())).collect(),
-            next_slow_segment_send_at: None,
-            receive_thread_wake_at: None,
-            outgoing_message_buffer: Vec::new(),
-            deferred_message_drains: VecDeque::new(),
-            compression_queue: CompressionQueue::default(),
-            compressor: Some(BlockCompressor::default()),
-        });
+        let queues = Mutex::new(Queues::new(Endpoint::new(identity, &socket, None)?, nodes));
         let shared = Arc::new(TransportShared {
             socket,
             receiver: receiver.clone(),
-            connections,
+            queues,
+            connections_returned: Condvar::new(),
             compression_needed: Condvar::new(),
             receive_thread_waker: AtomicWaker::new(),
             max_batches_in_flight: 1.into(),
@@ -134,7 +113,7 @@ impl QuicTransport {
             if let Err(error) = ReceiveLoop::run(&own, resolver) {
                 own.receiver.fail(format!("the network failed: {error}"));
             }
-            own.connections.lock().endpoint.close(&own.socket);
+            own.close_connections();
         })?;
         let own = Arc::clone(&shared);
         let transport = Self { shared, threads: Mutex::new(vec![thread]) };
@@ -146,12 +125,7 @@ impl QuicTransport {
 
     /// Whether there is a connection to a node at the moment.
     pub fn is_connected(&self, node: NodeId) -> bool {
-        self.shared
-            .connections
-            .lock()
-            .nodes
-            .iter()
-            .any(|(dialler, _)| dialler.node == node && dialler.is_up())
+        self.shared.queues.lock().routes.iter().any(|route| route.node == node && route.is_up)
     }
 
     /// Closes all connections. Queued messages are dropped.
@@ -159,7 +133,7 @@ impl QuicTransport {
         self.shared.is_stopped.store(true, Ordering::Release);
         self.shared.receive_thread_waker.wake();
         // The packing thread checks the flag under this lock.
-        drop(self.shared.connections.lock());
+        drop(self.shared.queues.lock());
         self.shared.compression_needed.notify_one();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads.into_iter().filter(|thread| thread.thread().id() != thread::current().id()) {
@@ -177,7 +151,7 @@ impl Drop for QuicTransport {
 
 impl Transport for QuicTransport {
     fn send(&self, node: NodeId, message: Message) {
-        self.shared.transmit(0, |connections| connections.queue_message(node, message));
+        self.shared.transmit(0, |queues| queues.queue_message(node, message));
     }
 
     fn send_reads(&self, messages: Vec<(NodeId, Message)>) {
@@ -185,8 +159,8 @@ impl Transport for QuicTransport {
     }
 
     fn send_all(&self, messages: Vec<(NodeId, Message)>) {
-        self.shared.transmit(0, |connections| {
-            messages.into_iter().for_each(|(node, message)| connections.queue_message(node, message))
+        self.shared.transmit(0, |queues| {
+            messages.into_iter().for_each(|(node, message)| queues.queue_message(node, message))
         });
     }
 
@@ -203,9 +177,8 @@ impl Transport for QuicTransport {
     }
 
     fn notify_outgoing_inline(&self) {
-        self.shared.transmit(INLINE_COMPRESSION_BYTES, |connections| {
-            connections.schedule_drain(self.shared.send_pacing())
-        });
+        self.shared
+            .transmit(INLINE_COMPRESSION_BYTES, |queues| queues.schedule_drain(self.shared.send_pacing()));
     }
 }
 
@@ -222,18 +195,17 @@ impl TransportShared {
         self.receive_thread_waker.wake();
     }
 
-    /// Sends the messages that the `queue` closure adds. If sending sets a QUIC timer that expires before the receive
-    /// thread's next wakeup, that thread is woken.
-    fn transmit(&self, pack_bytes: usize, queue: impl FnOnce(&mut MutexGuard<'_, Connections>)) {
+    /// Sends the messages that the `queue` closure adds, or leaves them to the thread that has borrowed their
+    /// connections. Wakes the receive thread only if it is now needed before its timer expires.
+    fn transmit(&self, pack_bytes: usize, queue: impl FnOnce(&mut MutexGuard<'_, Queues>)) {
         OUTGOING_DATAGRAMS.with_borrow_mut(|outgoing| {
-            let mut connections = self.connections.lock();
-            queue(&mut connections);
-            self.drain_and_compress_outgoing(&mut connections, pack_bytes);
-            let latest = connections.receive_thread_wake_at.unwrap_or_else(Instant::now);
-            let deadline = connections.transmit(&self.socket, outgoing, latest);
+            let mut queues = self.queues.lock();
+            queue(&mut queues);
+            self.send_queued(&mut queues, pack_bytes, outgoing);
             let is_sooner =
-                connections.receive_thread_wake_at.take_if(|wake_at| deadline < *wake_at).is_some();
-            drop(connections);
+                queues.receive_thread_wake_at.is_some_and(|wake_at| queues.deadline(wake_at) < wake_at);
+            queues.receive_thread_wake_at.take_if(|_| is_sooner);
+            drop(queues);
             self.socket.send(outgoing);
             if is_sooner {
                 self.receive_thread_waker.wake();
@@ -241,23 +213,49 @@ impl TransportShared {
         });
     }
 
-    /// Takes the pending outgoing messages from the volume, and compresses up to `pack_bytes` bytes of their record
-    /// batches on this thread. The compression thread compresses the remaining batches.
-    fn drain_and_compress_outgoing(
+    /// Fetches batches and builds datagrams, releasing the lock for each step. Compresses up to `pack_bytes` bytes of
+    /// batches on this thread. The caller must send the datagrams, and check [`Queues::deadline`] before it unlocks.
+    fn send_queued(
         &self,
-        connections: &mut MutexGuard<'_, Connections>,
+        queues: &mut MutexGuard<'_, Queues>,
         mut pack_bytes: usize,
+        outgoing: &mut OutgoingDatagrams,
     ) {
-        while connections.compressor.is_some() {
-            if let Some(batch) = connections.compression_queue.next_batch_to_compress() {
+        for _ in 0..SEND_ROUNDS {
+            self.drain_and_compress_outgoing(queues, &mut pack_bytes);
+            for at in 0..queues.node_count() {
+                let Some(mut connections) = queues.borrow_to_transmit(at) else { continue };
+                let deadline = MutexGuard::unlocked(queues, || connections.transmit(&self.socket, outgoing));
+                // They are returned before the datagrams leave, so that the receive thread has them for the response.
+                queues.give_back(at, connections, Some(deadline), self.send_pacing());
+                self.connections_returned.notify_one();
+                if outgoing.len_bytes() >= MAX_UNSENT_BYTES {
+                    MutexGuard::unlocked(queues, || self.socket.send(outgoing));
+                }
+            }
+            if !queues.can_send() {
+                return;
+            }
+        }
+    }
+
+    /// Runs the drains that are scheduled now, and compresses up to `pack_bytes` bytes of their record batches on this
+    /// thread. The compression thread compresses the remaining batches.
+    fn drain_and_compress_outgoing(&self, queues: &mut MutexGuard<'_, Queues>, pack_bytes: &mut usize) {
+        let mut drains = 0..queues.drains.len();
+        while queues.packer.is_some() {
+            if let Some(batch) = queues.compression_queue.next_batch_to_compress() {
                 let Some(left_bytes) = pack_bytes.checked_sub(batch.bytes().len()) else {
                     self.compression_needed.notify_one();
                     return;
                 };
-                pack_bytes = left_bytes;
-                compress_next_batch(connections);
-            } else if let Some(pace) = connections.deferred_message_drains.pop_front() {
-                self.take_outgoing_batches(connections, pace);
+                *pack_bytes = left_bytes;
+                compress_next_batch(queues);
+            } else if drains.next().is_some()
+                && queues.can_drain()
+                && let Some(pace) = queues.drains.pop_front()
+            {
+                self.take_outgoing_batches(queues, pace);
             } else {
                 return;
             }
@@ -265,29 +263,22 @@ impl TransportShared {
     }
 
     /// Takes outgoing record batches from the volume, for the connections that are not blocked by flow control.
-    fn take_outgoing_batches(&self, connections: &mut Connections, pace: SendPacing) {
-        let mut loaded = std::mem::take(&mut connections.outgoing_message_buffer);
-        let Connections { nodes, endpoint, .. } = &*connections;
-        let wanted = |node, pg| {
-            let link = nodes
-                .iter()
-                .find(|(dialler, _)| dialler.node == node)
-                .and_then(|(dialler, _)| dialler.link_for_group(pg));
-            link.and_then(|link| endpoint.links.get(link))
-                .is_some_and(|link| !link.is_blocked(StreamKind::StateChanges))
-        };
+    fn take_outgoing_batches(&self, queues: &mut MutexGuard<'_, Queues>, pace: SendPacing) {
+        let Some(mut packer) = queues.packer.take() else { return };
+        let (routes, fetched) = (Arc::clone(&queues.routes), &mut packer.fetched_messages);
+        let wanted = |node, pg| routes.iter().any(|route| route.node == node && route.accepts(pg));
         let load = DrainOptions { accepts_messages: &wanted, pacing: pace, max_bytes: MAX_DRAIN_BYTES };
-        if self.receiver.drain_outgoing(load, &mut |node, message| loaded.push((node, message))) {
-            connections.schedule_drain(pace);
+        let drain = || self.receiver.drain_outgoing(load, &mut |node, message| fetched.push((node, message)));
+        if MutexGuard::unlocked(queues, drain) {
+            queues.schedule_drain(pace);
         }
-        if !loaded.is_empty() || connections.blocked_link_count() > 0 {
-            connections
+        if !fetched.is_empty() || routes.iter().any(Route::has_blocked_shard) {
+            queues
                 .next_slow_segment_send_at
                 .get_or_insert_with(|| Instant::now() + SLOW_SEGMENT_SEND_INTERVAL);
         }
-        loaded.drain(..).for_each(|(node, message)| connections.queue_message(node, message));
-        connections.write_queued_messages();
-        connections.outgoing_message_buffer = loaded;
+        fetched.drain(..).for_each(|(node, message)| queues.queue_message(node, message));
+        queues.packer = Some(packer);
     }
 
     /// The main loop of the thread that compresses batches of log records. It sends each batch before it compresses the
@@ -296,130 +287,55 @@ impl TransportShared {
         let is_stopped = || self.is_stopped.load(Ordering::Acquire);
         while !is_stopped() {
             self.transmit(0, compress_next_batch);
-            self.compression_needed.wait_while(&mut self.connections.lock(), |connections| {
+            self.compression_needed.wait_while(&mut self.queues.lock(), |queues| {
                 !is_stopped()
-                    && (connections.compressor.is_none()
-                        || connections.compression_queue.next_batch_to_compress().is_none())
+                    && (queues.packer.is_none()
+                        || queues.compression_queue.next_batch_to_compress().is_none())
             });
         }
     }
-}
 
-/// Compresses the next batch of log records, unless another thread is doing so, and then queues the messages that were
-/// waiting for it. The lock on the connections is released while compressing.
-fn compress_next_batch(connections: &mut MutexGuard<'_, Connections>) {
-    let Some(batch) = connections.compression_queue.next_batch_to_compress().cloned() else { return };
-    let Some(mut packer) = connections.compressor.take() else { return };
-    let blocks = MutexGuard::unlocked(connections, || packer.compress_batch(&batch));
-    connections.compressor = Some(packer);
-    connections.compression_queue.on_compressed(&batch, blocks);
-    while let Some((node, message)) = connections.compression_queue.pop() {
-        connections.queue_ready_message(node, message);
-    }
-    connections.write_queued_messages();
-}
-
-impl Connections {
-    fn schedule_drain(&mut self, pace: SendPacing) {
-        if !self.deferred_message_drains.contains(&pace) {
-            self.deferred_message_drains.push_back(pace);
-        }
-    }
-
-    /// Queues a message for a node. Page read requests skip ahead of record batches that are still being compressed.
-    fn queue_message(&mut self, node: NodeId, message: Message) {
-        if matches!(message, Message::ReadPage(_) | Message::ReadRange(_)) {
-            self.queue_ready_message(node, message);
-        } else if let Some(message) = self.compression_queue.push(node, message) {
-            self.queue_ready_message(node, message);
-        }
-    }
-
-    fn queue_ready_message(&mut self, node: NodeId, message: Message) {
-        let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.node == node) else {
-            // The node has joined the cluster since this transport started.
-            return self.nodes.push((NodeConnector::new(node), vec![message]));
-        };
-        let link =
-            dialler.link_for_group(message.address().pg).and_then(|link| self.endpoint.links.get_mut(link));
-        match (link, &message) {
-            (Some(link), Message::ReadPage(_)) => link.send(StreamKind::PageReads, &message),
-            (Some(link), Message::ReadRange(_)) => link.send(StreamKind::RangeReads, &message),
-            (Some(link), _) => link.send(StreamKind::StateChanges, &message),
-            // Drop the request. It is retried, here or on another node, and by the time there is a connection nothing
-            // would be waiting for the response.
-            (None, Message::ReadPage(_) | Message::ReadRange(_) | Message::StatusRequest(_)) => {}
-            (None, _) if waiting.len() < MAX_QUEUED_MESSAGES => waiting.push(message),
-            // Drop the message, as an overloaded network would.
-            (None, _) => {}
-        }
-    }
-
-    fn write_queued_messages(&mut self) {
-        self.endpoint
-            .links
-            .active_mut()
-            .filter(|(_, link)| link.needs_transmit_poll)
-            .for_each(|(_, link)| link.write_queued_messages());
-    }
-
-    /// Returns the number of batches to keep in flight so that sending continues throughout a round trip to a majority
-    /// of the nodes. Loopback connections are ignored, because their round trip is only CPU time.
-    fn batches_per_round_trip(&self) -> usize {
-        let connections =
-            self.endpoint.links.all().filter(|link| link.is_open()).map(|link| &link.connection);
-        let remote = connections.filter(|connection| !connection.remote_address().ip().is_loopback());
-        let paths = remote.map(|connection| connection.stats().path);
-        let mut batches: Vec<usize> =
-            paths.map(|path| batches_in_flight_for_rtt(path.min_rtt, path.rtt)).collect();
-        batches.sort_unstable();
-        batches.get(batches.len() / 2).copied().unwrap_or(1)
-    }
-
-    fn blocked_link_count(&self) -> usize {
-        self.endpoint.links.active().filter(|(_, link)| link.is_blocked(StreamKind::StateChanges)).count()
-    }
-
-    /// Produces the datagrams that are ready to send. Returns the time of the next deadline, at most `latest`.
-    fn transmit(&mut self, socket: &Socket, outgoing: &mut OutgoingDatagrams, latest: Instant) -> Instant {
-        let timers = self
-            .nodes
-            .iter()
-            .filter_map(|(dialler, _)| dialler.deadline())
-            .chain(self.next_slow_segment_send_at);
-        self.endpoint.transmit(socket, outgoing, timers.fold(latest, Instant::min))
-    }
-
-    /// Connects to nodes as needed, and notifies the volume of nodes that have connected or disconnected.
-    fn maintain_connections(&mut self, receiver: &NodeMessageReceiver, resolver: &Resolver, now: Instant) {
-        while let Some((link, _, news)) = self.endpoint.next_event() {
-            let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.has_link(link))
-            else {
-                continue;
-            };
-            let node = dialler.node;
-            match news {
-                LinkEvent::Opened(_) if dialler.on_link_opened(&self.endpoint) => {
-                    tracing::info!(node = node.get(), "connected to storage node");
-                    if dialler.record_incarnation() && receiver.has_writer() {
-                        tracing::warn!(target: "event::repair", "storage node {} has restarted", node.get());
-                    }
-                    std::mem::take(waiting)
-                        .into_iter()
-                        .for_each(|message| self.queue_ready_message(node, message));
-                    receiver.on_connected(node);
-                }
-                LinkEvent::Closed(ended) if dialler.disconnect(&mut self.endpoint, now) => {
-                    tracing::warn!(node = node.get(), %ended, "lost storage node");
-                    receiver.on_disconnected(node);
-                }
-                LinkEvent::Opened(_) | LinkEvent::Closed(_) => {}
+    /// Closes every connection and notifies the nodes.
+    fn close_connections(&self) {
+        let mut queues = self.queues.lock();
+        for at in 0..queues.node_count() {
+            let (mut borrowed, timeout) =
+                (queues.borrow_to_receive(at, None), Instant::now() + CLOSE_TIMEOUT);
+            while borrowed.is_none()
+                && !self.connections_returned.wait_until(&mut queues, timeout).timed_out()
+            {
+                borrowed = queues.borrow_to_receive(at, None);
+            }
+            if let Some(mut connections) = borrowed {
+                MutexGuard::unlocked(&mut queues, || connections.close(&self.socket));
+                queues.give_back(at, connections, None, self.send_pacing());
             }
         }
-        self.nodes
-            .iter_mut()
-            .for_each(|(dialler, _)| dialler.poll_connect(&mut self.endpoint, resolver, now));
     }
+}
+
+/// Compresses the next batch of log records, unless another thread has the packer, and then queues the messages that
+/// were waiting for it. The lock is released while compressing.
+fn compress_next_batch(queues: &mut MutexGuard<'_, Queues>) {
+    let Some(batch) = queues.compression_queue.next_batch_to_compress().cloned() else { return };
+    let Some(mut packer) = queues.packer.take() else { return };
+    let blocks = MutexGuard::unlocked(queues, || packer.compressor.compress_batch(&batch));
+    queues.packer = Some(packer);
+    queues.compression_queue.on_compressed(&batch, blocks);
+    while let Some((node, message)) = queues.compression_queue.pop() {
+        queues.queue_ready_message(node, message);
+    }
+}
+
+/// Returns the number of batches to keep in flight so that sending continues throughout a round trip to a majority of
+/// the nodes.
+fn batches_per_round_trip(queues: &mut Queues) -> usize {
+    let mut batches: Vec<usize> = queues
+        .round_trip_times()
+        .map(|(least, smoothed)| batches_in_flight_for_rtt(least, smoothed))
+        .collect();
+    batches.sort_unstable();
+    batches.get(batches.len() / 2).copied().unwrap_or(1)
 }
 
 /// Returns the number of batches to keep in flight on one network path. A higher minimum round-trip time means a longer
@@ -461,70 +377,71 @@ impl ReceiveLoop<'_> {
             // A notification that arrives while responses are processed is seen by `send`, and needs no further
             // iteration.
             shared.receive_thread_waker.take();
-            listener.receive(context);
+            let is_tick = listener.receive(context);
             shared.receive_thread_waker.register(context.waker());
-            listener.send(context);
+            listener.send(context, is_tick);
             if shared.is_stopped.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
         }))
     }
 
-    fn receive(&mut self, context: &mut Context<'_>) {
+    /// Processes datagrams and timers, and delivers the messages. Returns whether a tick is due.
+    fn receive(&mut self, context: &mut Context<'_>) -> bool {
+        let shared = self.shared;
         if self.socket_watch.take_readable(context) {
-            self.shared.socket.receive(&mut self.incoming);
+            shared.socket.receive(&mut self.incoming);
         }
-        let mut connections = self.shared.connections.lock();
-        connections.receive_thread_wake_at = None;
-        let (now, blocked) = (Instant::now(), connections.blocked_link_count());
-        connections.endpoint.process_datagrams_and_timers(now, &mut self.incoming, &mut self.outgoing);
-        connections.maintain_connections(&self.shared.receiver, &self.resolver, now);
-        for (_, link) in connections.endpoint.links.active_mut() {
-            StreamKind::ALL
-                .into_iter()
-                .for_each(|lane| link.receive(lane, usize::MAX, is_allowed_from_node, &mut self.messages));
-        }
-        connections.write_queued_messages();
-        if connections.blocked_link_count() < blocked {
-            self.shared.wake_receive_thread();
-        }
-        drop(connections);
-        if !self.messages.is_empty() {
-            self.shared.receiver.deliver(&mut self.messages);
-        }
-    }
-
-    fn send(&mut self, context: &mut Context<'_>) {
         let now = Instant::now();
         let is_tick = now >= self.next_tick_at;
+        let mut queues = shared.queues.lock();
+        queues.receive_thread_wake_at = None;
+        self.incoming.datagrams.drain(..).for_each(|datagram| queues.queue_datagram(datagram));
+        for at in 0..queues.node_count() {
+            // A tick polls every node, so that idle connections are also checked against the allowlist.
+            let Some(mut connections) = queues.borrow_to_receive(at, (!is_tick).then_some(now)) else {
+                continue;
+            };
+            MutexGuard::unlocked(&mut queues, || {
+                // A sender may have used the connections since `now`, and their clock must not go back.
+                let now = Instant::now();
+                connections.receive(
+                    now,
+                    &shared.receiver,
+                    &self.resolver,
+                    &mut self.outgoing,
+                    &mut self.messages,
+                );
+            });
+            queues.give_back(at, connections, None, shared.send_pacing());
+        }
+        drop(queues);
+        if !self.messages.is_empty() {
+            shared.receiver.deliver(&mut self.messages);
+        }
+        is_tick
+    }
+
+    fn send(&mut self, context: &mut Context<'_>, is_tick: bool) {
+        let now = Instant::now();
         if is_tick {
             (self.next_tick_at, self.tick_count) = (now + TICK_INTERVAL, self.tick_count.wrapping_add(1));
             self.shared.receiver.tick(self.tick_count.is_multiple_of(TICKS_PER_RESEND));
         }
-        let mut connections = self.shared.connections.lock();
+        let mut queues = self.shared.queues.lock();
         if is_tick {
-            self.shared.max_batches_in_flight.store(connections.batches_per_round_trip(), Ordering::Relaxed);
+            self.shared.max_batches_in_flight.store(batches_per_round_trip(&mut queues), Ordering::Relaxed);
         }
-        if connections.next_slow_segment_send_at.take_if(|trail_at| *trail_at <= now).is_some() {
-            connections.schedule_drain(SendPacing::RemainingSegments);
+        if queues.next_slow_segment_send_at.take_if(|trail_at| *trail_at <= now).is_some() {
+            queues.schedule_drain(SendPacing::RemainingSegments);
         }
         if self.shared.is_receive_thread_notified.swap(false, Ordering::AcqRel) || is_tick {
-            connections.schedule_drain(if is_tick { SendPacing::All } else { self.shared.send_pacing() });
+            queues.schedule_drain(if is_tick { SendPacing::All } else { self.shared.send_pacing() });
         }
-        self.shared.drain_and_compress_outgoing(&mut connections, INLINE_COMPRESSION_BYTES);
-        let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.next_tick_at);
-        connections.receive_thread_wake_at = Some(deadline);
-        drop(connections);
+        self.shared.send_queued(&mut queues, INLINE_COMPRESSION_BYTES, &mut self.outgoing);
+        let deadline = queues.deadline(self.next_tick_at);
+        queues.receive_thread_wake_at = Some(deadline);
+        drop(queues);
         self.shared.socket.send(&mut self.outgoing);
         self.socket_watch.arm(context, deadline);
-    }
-}
-
-/// Whether a node may send this message to a writer. Allowed are responses and, during recovery, messages that the
-/// writer relays to another segment.
-fn is_allowed_from_node(message: &Message) -> bool {
-    match message {
-        Message::ImageRequest(ask) => ask.source == GapFillSender::Recovery,
-        Message::TransferredPages(images) => images.source == GapFillSender::Recovery,
-        message => !message.is_to_segment(),
     }
 }
 

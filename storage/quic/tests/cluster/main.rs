@@ -1,6 +1,7 @@
 //! Tests of a volume on six nodes connected over QUIC, each with its own shard, storage and socket.
 
 mod authentication;
+mod concurrency;
 mod corruption;
 mod draining;
 mod failures;
@@ -10,6 +11,8 @@ mod many_groups;
 #[path = "../../../embedded/tests/cluster/model.rs"]
 mod model;
 mod nodes;
+#[path = "../../../embedded/tests/cluster/sessions.rs"]
+mod sessions;
 mod shards;
 mod stale_metadata;
 mod tails;

@@ -1,0 +1,236 @@
+//! The work that waits in the writer's transport. This is all that the transport's one lock protects.
+//!
+//! A thread *borrows* a node's connections together with the work that is queued for them, does that work without the
+//! lock, and returns them. A thread that finds them borrowed leaves its work in the queue and goes on. The borrower
+//! sees that work when it returns them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use redoubt_node::log::compression::BlockCompressor;
+use redoubt_protocol::{Message, NodeId, SendPacing};
+
+use crate::batch_compression::CompressionQueue;
+use crate::endpoint::Endpoint;
+use crate::node_connections::{NodeConnections, Route};
+use crate::socket::Datagram;
+
+/// No batches are fetched from the volume while this many bytes of records are queued for one node. Flow control only
+/// holds back what has reached the node's connections.
+const MAX_QUEUED_RECORD_BYTES: usize = 1 << 20;
+/// The maximum number of received bytes that wait for one node's connections. Further datagrams count as lost.
+const MAX_QUEUED_DATAGRAM_BYTES: usize = 8 << 20;
+
+pub(crate) struct Queues {
+    /// An endpoint without connections, whose configuration each node's endpoint gets.
+    template: Endpoint,
+    nodes: Vec<NodeQueue>,
+    /// The route of each node, in the order of `nodes`. A clone is a snapshot that can be read without the lock.
+    pub(crate) routes: Arc<Vec<Route>>,
+    /// When records are next sent to the segments outside the fastest write quorum, or `None` if they have been sent
+    /// everything.
+    pub(crate) next_slow_segment_send_at: Option<Instant>,
+    /// When the receive thread's timer wakes it, or `None` while it is awake.
+    pub(crate) receive_thread_wake_at: Option<Instant>,
+    /// Pending requests to collect outgoing messages from the volume client. They are put off while a batch of records
+    /// is waiting to be compressed, so that the next batches grow meanwhile.
+    pub(crate) drains: VecDeque<SendPacing>,
+    pub(crate) compression_queue: CompressionQueue,
+    /// The packer, or `None` while a thread has borrowed it.
+    pub(crate) packer: Option<Box<Packer>>,
+}
+
+/// What a thread borrows in order to fetch, encode or compress batches. There is only one, which keeps them in order.
+#[derive(Default)]
+pub(crate) struct Packer {
+    pub(crate) compressor: BlockCompressor,
+    pub(crate) fetched_messages: Vec<(NodeId, Message)>,
+}
+
+struct NodeQueue {
+    /// The node's connections, or `None` while a thread has borrowed them.
+    connections: Option<Box<NodeConnections>>,
+    messages: Vec<Message>,
+    record_bytes: usize,
+    datagrams: Vec<Datagram>,
+    datagram_bytes: usize,
+    /// Whether the connections have received since they last transmitted.
+    must_transmit: bool,
+    /// When the connections' earliest timer expires.
+    deadline: Instant,
+    /// The round-trip times of the connections, as of the last time that they were asked for.
+    round_trip_times: Vec<(Duration, Duration)>,
+}
+
+impl NodeQueue {
+    /// Datagrams go first, or a stream of senders could keep the connections from the receive thread.
+    fn can_transmit(&self) -> bool {
+        (self.must_transmit || !self.messages.is_empty())
+            && self.datagrams.is_empty()
+            && self.connections.is_some()
+    }
+}
+
+impl Queues {
+    pub(crate) fn new(template: Endpoint, nodes: &[NodeId]) -> Self {
+        let mut queues = Self {
+            template,
+            nodes: Vec::new(),
+            routes: Arc::default(),
+            next_slow_segment_send_at: None,
+            receive_thread_wake_at: None,
+            drains: VecDeque::new(),
+            compression_queue: CompressionQueue::default(),
+            packer: Some(Box::default()),
+        };
+        nodes.iter().for_each(|node| queues.add_node(*node, Vec::new()));
+        queues
+    }
+
+    fn add_node(&mut self, node: NodeId, waiting_messages: Vec<Message>) {
+        let mut connections = Box::new(NodeConnections::new(node, self.template.new_client()));
+        connections.waiting_messages = waiting_messages;
+        Arc::make_mut(&mut self.routes).push(connections.route());
+        self.nodes.push(NodeQueue {
+            connections: Some(connections),
+            messages: Vec::new(),
+            record_bytes: 0,
+            datagrams: Vec::new(),
+            datagram_bytes: 0,
+            must_transmit: false,
+            deadline: Instant::now(),
+            round_trip_times: Vec::new(),
+        });
+    }
+
+    /// The number of nodes. A node keeps its index for ever.
+    pub(crate) fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    pub(crate) fn schedule_drain(&mut self, pace: SendPacing) {
+        if !self.drains.contains(&pace) {
+            self.drains.push_back(pace);
+        }
+    }
+
+    /// Whether a drain is scheduled and can start now.
+    pub(crate) fn can_drain(&self) -> bool {
+        !self.drains.is_empty()
+            && self.packer.is_some()
+            && self.compression_queue.next_batch_to_compress().is_none()
+            && self.nodes.iter().all(|node| node.record_bytes < MAX_QUEUED_RECORD_BYTES)
+    }
+
+    /// Queues a message for a node. Page read requests skip ahead of record batches that are still being compressed.
+    pub(crate) fn queue_message(&mut self, node: NodeId, message: Message) {
+        if matches!(message, Message::ReadPage(_) | Message::ReadRange(_)) {
+            self.queue_ready_message(node, message);
+        } else if let Some(message) = self.compression_queue.push(node, message) {
+            self.queue_ready_message(node, message);
+        }
+    }
+
+    pub(crate) fn queue_ready_message(&mut self, node: NodeId, message: Message) {
+        let Some(at) = self.routes.iter().position(|route| route.node == node) else {
+            // The node has joined the cluster since this transport started.
+            return self.add_node(node, vec![message]);
+        };
+        self.nodes[at].record_bytes += match &message {
+            Message::Append(append) => append.batch.as_ref().map_or(0, |batch| batch.bytes().len()),
+            Message::CompressedAppend(append) => append.compressed_blocks.len(),
+            _ => 0,
+        };
+        self.nodes[at].messages.push(message);
+    }
+
+    /// Queues a datagram for the node that has its source address. If a node listens where another one used to, both
+    /// get it, and the other one does not know its connection ID.
+    pub(crate) fn queue_datagram(&mut self, datagram: Datagram) {
+        let (source, bytes) = (datagram.0.addr, datagram.1.len());
+        let mut nodes = (self.routes.iter().zip(&mut self.nodes))
+            .filter(|(route, node)| {
+                route.has_address(source) && node.datagram_bytes < MAX_QUEUED_DATAGRAM_BYTES
+            })
+            .map(|(_, node)| node);
+        let push = |node: &mut NodeQueue, datagram| {
+            node.datagram_bytes += bytes;
+            node.datagrams.push(datagram);
+        };
+        let Some(first) = nodes.next() else { return };
+        nodes.for_each(|node| push(node, datagram.clone()));
+        push(first, datagram);
+    }
+
+    /// Lends a node's connections with their outbox filled, if they have something to send and are available.
+    pub(crate) fn borrow_to_transmit(&mut self, at: usize) -> Option<Box<NodeConnections>> {
+        let node = Some(&mut self.nodes[at]).filter(|node| node.can_transmit())?;
+        let mut connections = node.connections.take()?;
+        std::mem::swap(&mut connections.outbox, &mut node.messages);
+        (node.record_bytes, node.must_transmit) = (0, false);
+        Some(connections)
+    }
+
+    /// Lends a node's connections with their inbox filled, if they are available and have datagrams or a timer that
+    /// expires by `due_at`. If that is `None`, no reason is needed.
+    pub(crate) fn borrow_to_receive(
+        &mut self,
+        at: usize,
+        due_at: Option<Instant>,
+    ) -> Option<Box<NodeConnections>> {
+        let node = &mut self.nodes[at];
+        let is_due = !node.datagrams.is_empty() || due_at.is_none_or(|now| node.deadline <= now);
+        let mut connections = node.connections.take_if(|_| is_due)?;
+        std::mem::swap(&mut connections.inbox, &mut node.datagrams);
+        (node.datagram_bytes, node.must_transmit) = (0, true);
+        Some(connections)
+    }
+
+    /// Takes back a node's connections, with their new deadline if they have transmitted. A change of their route
+    /// schedules a drain at the pace `pace`, because an earlier one may have skipped the node.
+    pub(crate) fn give_back(
+        &mut self,
+        at: usize,
+        connections: Box<NodeConnections>,
+        deadline: Option<Instant>,
+        pace: SendPacing,
+    ) {
+        if !connections.has_route(&self.routes[at]) {
+            Arc::make_mut(&mut self.routes)[at] = connections.route();
+            self.schedule_drain(pace);
+        }
+        let node = &mut self.nodes[at];
+        node.deadline = deadline.unwrap_or(node.deadline);
+        node.connections = Some(connections);
+    }
+
+    /// The minimum and the smoothed round-trip time of each remote connection. Those of borrowed connections are from
+    /// an earlier call.
+    pub(crate) fn round_trip_times(&mut self) -> impl Iterator<Item = (Duration, Duration)> {
+        self.nodes.iter_mut().flat_map(|node| {
+            if let Some(connections) = &node.connections {
+                node.round_trip_times = connections.round_trip_times().collect();
+            }
+            node.round_trip_times.iter().copied()
+        })
+    }
+
+    /// Whether something can be sent now, by any thread.
+    pub(crate) fn can_send(&self) -> bool {
+        self.can_drain() || self.nodes.iter().any(NodeQueue::can_transmit)
+    }
+
+    /// The time at which the receive thread is next needed, at most `latest`. Borrowed connections do not count, so a
+    /// thread must check this after it has returned some.
+    pub(crate) fn deadline(&self, latest: Instant) -> Instant {
+        let available = || self.nodes.iter().filter(|node| node.connections.is_some());
+        if self.can_send() || available().any(|node| !node.datagrams.is_empty()) {
+            return latest.min(Instant::now());
+        }
+        available().map(|node| node.deadline).chain(self.next_slow_segment_send_at).fold(latest, Instant::min)
+    }
+}
+
+#[cfg(test)]
+mod tests;
