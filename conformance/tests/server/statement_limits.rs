@@ -50,6 +50,31 @@ fn a_role_cannot_pass_its_memory_limit_by_raising_another_setting() {
 }
 
 #[test]
+fn sorts_and_hash_tables_spill_before_they_reach_the_sessions_limit() {
+    const HASH_JOINS: &str = "SET enable_mergejoin = off; SET enable_nestloop = off";
+    const MERGE_JOINS: &str = "SET enable_hashjoin = off; SET enable_nestloop = off";
+    let server = start(&[]);
+    server.psql(
+        "CREATE TABLE t AS SELECT n, repeat(md5(n::text), 20) s FROM generate_series(1, 15000) n; ANALYZE t",
+    );
+    let join = "SELECT count(*) FROM t a JOIN t b USING (s) JOIN t c USING (s) JOIN t d ON d.s = a.s || ''";
+    for executor in ["row", "datafusion"] {
+        for query in [
+            &*format!("{HASH_JOINS}; {join}"),
+            &format!("{MERGE_JOINS}; {join}"),
+            "SELECT count(*) FROM (SELECT DISTINCT s FROM t) x",
+            "SELECT count(*) FROM (SELECT s, count(*) FROM t GROUP BY s ORDER BY 2, 1 OFFSET 0) x",
+            "SET maintenance_work_mem = '8GB'; CREATE INDEX i ON t (s); DROP INDEX i; SELECT count(*) FROM t",
+        ] {
+            let output = server.try_psql(&format!(
+                "SET redoubt.statement_memory = '8MB'; SET redoubt.executor = {executor}; SET work_mem = '8GB'; {query}"
+            ));
+            assert_eq!(output.as_deref(), Ok("15000"), "{executor}: {query}");
+        }
+    }
+}
+
+#[test]
 fn both_executors_explain_removed_rows_and_sort_methods() {
     let server = start(&[]);
     server.psql("CREATE TABLE t AS SELECT n, n % 100 AS k FROM generate_series(1, 3000) n; ANALYZE t");

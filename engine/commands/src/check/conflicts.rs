@@ -53,7 +53,7 @@ fn find_duplicates(
     maker: &mut IndexKeyBuilder,
 ) -> PgResult<FaultyRows> {
     let (tx, mut key) = (rows.scope.tx, Vec::new());
-    let mut keys = ExternalSort::new(&ctx.storage.work_limits, maintenance_memory_bytes(tx));
+    let mut keys = ExternalSort::for_maintenance(&ctx.storage.work_limits, maintenance_memory_bytes(tx));
     rows.for_each_row(|root, tuple| match maker.encode_key(ctx, tuple, &mut key)? {
         Some(has_null) => {
             keys.push(BuildEntry::new(&key, &[], root, (true, has_null)), &mut BuildEntry::try_compare)

@@ -21,7 +21,7 @@ impl SortedEntries {
     /// point to rows.
     pub(super) fn read(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<Self> {
         let tx = rows.scope.tx;
-        let mut sorted = ExternalSort::new(&tx.work_limits(), maintenance_memory_bytes(tx));
+        let mut sorted = ExternalSort::for_maintenance(&tx.work_limits(), maintenance_memory_bytes(tx));
         let mut add = |key: &[u8], payload: &[u8], tid: Tid| {
             tx.session_info.backend.check_for_interrupts()?;
             sorted.push(BuildEntry::new(key, payload, tid, (true, false)), &mut compare_by_tid)

@@ -123,7 +123,7 @@ impl HashJoinState {
             return Ok(());
         }
         table.insert(hash, row)?;
-        if table.bytes() > x.ctx.storage.work_limits.hash_limit_bytes {
+        if table.must_spill(x.ctx.storage.work_limits.hash_limit_bytes) {
             self.increase_batches(x)
         } else {
             Ok(())

@@ -86,7 +86,7 @@ impl MemoizeState {
     fn reserve_or_overflow(&mut self, x: &Exec<'_>, bytes: usize) -> PgResult<()> {
         let work = &x.ctx.storage.work_limits;
         let held = self.reservation.get_or_insert_with(|| work.new_reservation());
-        if held.bytes() + bytes <= work.sort_bytes {
+        if held.bytes() + bytes <= held.spill_threshold_bytes(work.sort_bytes) {
             self.cache_counts.peak_kib =
                 self.cache_counts.peak_kib.max((held.bytes() + bytes).div_ceil(1024) as u64);
             return held.add(bytes);

@@ -89,6 +89,12 @@ impl<T: Sortable> ExternalSort<T> {
         }
     }
 
+    /// Like [`ExternalSort::new`], for a sort whose limit is `maintenance_work_mem`. It does not count against the
+    /// session's limit.
+    pub fn for_maintenance(work: &WorkLimits, limit_bytes: usize) -> Self {
+        ExternalSort { reservation: work.new_exempt_reservation(), ..Self::new(work, limit_bytes) }
+    }
+
     /// Sets a custom function for sorting runs in memory. It must agree with the comparison function, and no two items
     /// may be equal.
     pub fn set_run_sorter(&mut self, sorter: RunSorter<T>) {
@@ -103,7 +109,9 @@ impl<T: Sortable> ExternalSort<T> {
     pub fn push(&mut self, item: T, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.reservation.add(item.memory_bytes() + size_of::<T>())?;
         self.items.push(item);
-        if self.reservation.bytes() > self.limit_bytes && self.items.len() > 1 {
+        if self.reservation.bytes() > self.reservation.spill_threshold_bytes(self.limit_bytes)
+            && self.items.len() > 1
+        {
             self.write_run(compare)?;
         }
         Ok(())

@@ -14,6 +14,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The number of bytes by which a reservation may change before its new size is reported to the session's memory
 /// account.
 const MEMORY_REPORT_THRESHOLD_BYTES: usize = 64 << 10;
+/// A sort or a hash table may always hold the session's limit divided by this.
+const MIN_SHARE_DIVISOR: u64 = 64;
 
 /// A session's working space: its memory account and its temporary files.
 #[derive(Clone, Debug)]
@@ -106,7 +108,15 @@ impl WorkLimits {
             reserved_bytes: 0,
             reported_bytes: 0,
             is_spillable: false,
+            allowed_bytes: usize::MAX,
         }
+    }
+
+    /// Creates an empty reservation for an operator that keeps to a limit of its own, which may be above the session's.
+    pub(crate) fn new_exempt_reservation(&self) -> Reservation {
+        let mut reservation = self.new_reservation();
+        reservation.is_spillable = true;
+        reservation
     }
 
     /// Creates a temporary file. It is unlinked before this returns, so it disappears with its last user, even after a
@@ -132,8 +142,8 @@ impl WorkLimits {
 #[derive(Debug, Default)]
 pub struct WorkMemoryAccount {
     used_bytes: AtomicI64,
-    /// The part of the used memory that belongs to tuple stores. It does not count against the memory limit, because
-    /// they can spill.
+    /// The part of the used memory that belongs to tuple stores and to the sorts of maintenance. It does not count
+    /// against the memory limit, because they can spill.
     spillable_bytes: AtomicI64,
     peak_bytes: AtomicI64,
 }
@@ -158,6 +168,8 @@ pub(crate) struct Reservation {
     reserved_bytes: usize,
     reported_bytes: usize,
     is_spillable: bool,
+    /// The size above which the operator should spill, as of the last report.
+    allowed_bytes: usize,
 }
 
 impl Reservation {
@@ -165,6 +177,13 @@ impl Reservation {
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
         self.reserved_bytes
+    }
+
+    /// Returns the size above which an operator with this limit of its own should spill. That is less once the session
+    /// holds half of its limit, so that sorts and hash tables spill before they make the statement fail.
+    #[inline]
+    pub(crate) fn spill_threshold_bytes(&self, own_limit_bytes: usize) -> usize {
+        own_limit_bytes.min(self.allowed_bytes)
     }
 
     /// Reserves `bytes` more.
@@ -244,9 +263,13 @@ impl Reservation {
     #[cold]
     fn report_and_check_limit(&mut self) -> PgResult<()> {
         let held = self.report_size_to_account()?;
-        if held.saturating_sub(self.account.spillable_bytes.load(Ordering::Relaxed).max(0) as u64)
-            > self.limit_bytes
-        {
+        let held = held.saturating_sub(self.account.spillable_bytes.load(Ordering::Relaxed).max(0) as u64);
+        self.allowed_bytes = match !self.is_spillable && held > self.limit_bytes / 2 {
+            // An operator that has spilled reports again before it reaches this size.
+            true => ((self.limit_bytes / MIN_SHARE_DIVISOR) as usize).max(2 * MEMORY_REPORT_THRESHOLD_BYTES),
+            false => usize::MAX,
+        };
+        if held > self.limit_bytes {
             let detail = format!(
                 "The statement would hold more than {} kB that cannot be written to temporary files.",
                 self.limit_bytes >> 10

@@ -206,7 +206,7 @@ pub(crate) fn with_sorted_keys<R>(
     let ctx = ExecContext { env: &env, storage: &storage };
     key_builder.evaluate_constant_predicate(scope)?;
     let (mut entries, workers) = (
-        ExternalSort::new(&storage.work_limits, maintenance_memory_bytes(scope.tx)),
+        ExternalSort::for_maintenance(&storage.work_limits, maintenance_memory_bytes(scope.tx)),
         maintenance_workers(scope.tx),
     );
     if fill.is_some() {

@@ -175,7 +175,8 @@ impl HashedGroups {
         let work = &x.ctx.storage.work_limits;
         // States can shrink, but a group that already has spilled rows must not also be created in memory.
         let is_full = || {
-            held.bytes() > work.hash_limit_bytes || self.spill.as_ref().is_some_and(|rows| rows.has_spilled())
+            held.bytes() > held.spill_threshold_bytes(work.hash_limit_bytes)
+                || self.spill.as_ref().is_some_and(|rows| rows.has_spilled())
         };
         match table.find_group(x, hash)? {
             Some(group) => Ok(Some(group)),

@@ -47,6 +47,11 @@ impl JoinHashTable {
         self.reservation.bytes()
     }
 
+    /// Whether the table has outgrown `limit_bytes`, or what the session can spare.
+    pub(super) fn must_spill(&self, limit_bytes: usize) -> bool {
+        self.bytes() > self.reservation.spill_threshold_bytes(limit_bytes)
+    }
+
     /// Returns the number of buckets that PostgreSQL would report.
     pub(super) fn bucket_count(&self) -> usize {
         self.len().next_power_of_two().max(1024)
