@@ -140,7 +140,7 @@ impl HashJoinState {
             Some(batches) => batches,
             None => self.batches.insert(Box::new(JoinBatches::new(work)?)),
         };
-        if !batches.can_increase_batches || table.bytes() < batches.batch_doubling_threshold_bytes() {
+        if table.bytes() < batches.batch_doubling_threshold_bytes() {
             return Ok(());
         }
         batches.double_batch_count()?;
@@ -153,8 +153,13 @@ impl HashJoinState {
                 batches.spill_row(HashJoinSide::Inner, hash, row)
             }
         })?;
-        batches.can_increase_batches = table.len() > 0 && table.len() < full.len();
-        Ok(())
+        // Rows that one split does not separate probably have one key. An early split has seen too few rows to tell.
+        if table.len() == 0 || table.len() == full.len() {
+            let is_early = full.bytes() <= work.hash_limit_bytes;
+            batches.min_bytes_to_split = if is_early { 2 * full.bytes() } else { usize::MAX };
+        }
+        drop(full);
+        table.report_memory()
     }
 
     /// Advances to the next batch and loads its inner rows into the table. Returns false if there is none.

@@ -130,8 +130,9 @@ impl<T: Sortable> ExternalSort<T> {
             self.write_run(compare)?;
         }
         self.items = Vec::new();
-        let order =
-            (self.limit_bytes / (2 * BLOCK_BYTES)).clamp(MERGE_FAN_IN_LIMITS.0, MERGE_FAN_IN_LIMITS.1);
+        self.reservation.report_and_check_limit()?;
+        let merge_bytes = self.reservation.spill_threshold_bytes(self.limit_bytes);
+        let order = (merge_bytes / (2 * BLOCK_BYTES)).clamp(MERGE_FAN_IN_LIMITS.0, MERGE_FAN_IN_LIMITS.1);
         while self.runs.len() > order {
             self.merge_pass(order, compare)?;
         }

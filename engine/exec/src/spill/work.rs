@@ -260,8 +260,12 @@ impl Reservation {
         Ok(held.max(0) as u64)
     }
 
+    /// Reports the reservation's size now.
+    ///
+    /// # Errors
+    /// The same as [`Reservation::add`].
     #[cold]
-    fn report_and_check_limit(&mut self) -> PgResult<()> {
+    pub(crate) fn report_and_check_limit(&mut self) -> PgResult<()> {
         let held = self.report_size_to_account()?;
         let held = held.saturating_sub(self.account.spillable_bytes.load(Ordering::Relaxed).max(0) as u64);
         self.allowed_bytes = match !self.is_spillable && held > self.limit_bytes / 2 {

@@ -20,9 +20,8 @@ pub(super) struct JoinBatches {
     current_batch: usize,
     /// The read position in the current batch's outer rows.
     cursor: StreamCursor,
-    /// Whether the number of batches may still be doubled. Cleared when doubling fails to split the table, as when all
-    /// rows have the same hash.
-    pub can_increase_batches: bool,
+    /// The size that the hash table must reach before the next split, after one that did not separate its rows.
+    pub min_bytes_to_split: usize,
     /// The memory reserved for write buffers.
     reservation: Reservation,
     scratch: Vec<u8>,
@@ -44,7 +43,7 @@ impl JoinBatches {
             outer: vec![RecordStream::default()],
             current_batch: 0,
             cursor: StreamCursor::default(),
-            can_increase_batches: true,
+            min_bytes_to_split: 0,
             reservation: work.new_reservation(),
             scratch: Vec::new(),
         })
@@ -62,7 +61,7 @@ impl JoinBatches {
 
     /// Returns the hash table size in bytes from which doubling the number of batches is worth the extra write buffers.
     pub(super) fn batch_doubling_threshold_bytes(&self) -> usize {
-        self.batch_count() * 4 * BLOCK_BYTES
+        self.min_bytes_to_split.max(self.batch_count() * 4 * BLOCK_BYTES)
     }
 
     /// Doubles the number of batches.

@@ -52,6 +52,11 @@ impl JoinHashTable {
         self.bytes() > self.reservation.spill_threshold_bytes(limit_bytes)
     }
 
+    /// Learns again what the session can spare, after other memory has been released.
+    pub(super) fn report_memory(&mut self) -> PgResult<()> {
+        self.reservation.report_and_check_limit()
+    }
+
     /// Returns the number of buckets that PostgreSQL would report.
     pub(super) fn bucket_count(&self) -> usize {
         self.len().next_power_of_two().max(1024)
