@@ -172,13 +172,18 @@ impl StoreSimulation {
     }
 
     async fn open(&self) -> Result<PageStore<Device>, StoreError> {
+        let store = self.open_for_reads().await?;
+        store.prepare_for_changes(0).await?;
+        Ok(store)
+    }
+
+    async fn open_for_reads(&self) -> Result<PageStore<Device>, StoreError> {
         let device =
             Device(Rc::clone(&self.machine), self.machine.storage.open_pages(STORE_FILE_NAME).await?);
         #[cfg_attr(not(feature = "injected-bugs"), expect(unused_mut, reason = "there is nothing to plant"))]
         let mut store = PageStore::open(device, STORE_ID, self.options).await?;
         #[cfg(feature = "injected-bugs")]
         store.inject_bug(self.bug);
-        store.scan_index_for_free_space().await?;
         Ok(store)
     }
 
@@ -393,10 +398,13 @@ impl StoreSimulation {
     /// Checks that the store's incrementally maintained space counts equal those from a walk of its index.
     async fn check_space(&self) -> CheckResult {
         let space = |store: &PageStore<Device>| (store.live_bytes(), store.page_counts());
-        ensure(
-            self.slow_read.is_some() || space(&self.store) == space(&self.open().await?),
-            "space is miscounted",
-        )
+        if self.slow_read.is_some() {
+            return Ok(());
+        }
+        let walked = self.open_for_reads().await?;
+        walked.scan_index_for_free_space().await?;
+        self.store.read_more_usage(usize::MAX).await?;
+        ensure(space(&self.store) == space(&walked), "space is miscounted")
     }
 
     /// Ends the run by discarding all pages on a full disk, or by corrupting random parts of the file.

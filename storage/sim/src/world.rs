@@ -363,6 +363,9 @@ impl World {
         };
         assert!(is_allowed, "host {host} must not exit with {ended:?}");
         self.coverage.count_event("host process ended by a failure");
+        if matches!(ended, ExitReason::NoSpaceForNewShard) {
+            self.coverage.count_event("host could not start on a full disk");
+        }
         self.kill_host(host);
         if self.host_states[host].is_damaged && (is_unusable || has_failed_often) {
             self.coverage.count_event("host lost for good by rot");

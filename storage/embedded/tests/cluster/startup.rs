@@ -197,5 +197,6 @@ fn store_metadata_bytes(file: &[u8]) -> u64 {
     let newer = newer_superblock(file);
     assert!(read_le_integer(&newer[12..16]) > 0, "there is a tree");
     let bytes_of_copies = |blob: &[u8]| read_le_integer(&blob[12..14]) * (1 + u64::from(blob[15]));
-    2 * 8192 + newer[64..].chunks(16).map(bytes_of_copies).sum::<u64>()
+    // The last 64 bytes locate the usage table, which is read only before the first change.
+    2 * 8192 + newer[64..8192 - 64].chunks(16).map(bytes_of_copies).sum::<u64>()
 }

@@ -135,7 +135,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(store)
     }
 
-    /// Opens a store as of its last commit. It can be read immediately, but `load_extent_usage` must be called before
+    /// Opens a store as of its last commit. It can be read immediately, but `prepare_for_changes` must be called before
     /// changing it.
     ///
     /// # Errors
@@ -301,7 +301,7 @@ impl<D: PageDevice> PageStore<D> {
             .is_some_and(|shed| *shed >= self.applied_lsn(segment))
     }
 
-    /// Returns the page counts, which are zero until `load_extent_usage` has run.
+    /// Returns the page counts, which are zero until `prepare_for_changes` has run.
     pub fn page_counts(&self) -> PageCounts {
         self.counts.get()
     }

@@ -46,8 +46,11 @@ impl<D: PageDevice> PageStore<D> {
         added.extend(staged.pages.values().flat_map(|(_, entry)| entry.blobs()));
         let mut update = UsageUpdate::default();
         self.count_blobs(&mut update, &added, &change.obsolete).await?;
-        // The blobs below an unreadable index node are miscounted, and the table does not tell where slots are.
-        if !self.damage.has_met_unreadable_node.get() && !self.has_version_1_pages() {
+        // The blobs below an unreadable index node are miscounted, and the table does not tell where slots are. Only a
+        // walk finds the nodes of an old store that lack twins.
+        let awaits_twins =
+            self.usage_table.borrow().extent_count == 0 && !self.damage.nodes_to_rewrite.borrow().is_empty();
+        if !self.damage.has_met_unreadable_node.get() && !self.has_version_1_pages() && !awaits_twins {
             let mut own = CommitBlobChanges { usage: update.clone(), ..Default::default() };
             match self.write_usage_nodes(&staged.usage_nodes_to_move, &mut own).await {
                 Ok(()) => {

@@ -19,8 +19,22 @@ use crate::signal::yield_now;
 pub(super) const DAMAGED_USAGE: StoreError = StoreError::Lost("the usage of its extents");
 
 impl<D: PageDevice> PageStore<D> {
-    /// Makes the store ready for changes. Must be called once, before the first. Reads a few nodes of the usage table,
-    /// or walks the index if the last commit has no usable table.
+    /// Makes the store ready for changes, and looks for damage in a part of its index that depends on `turn`. Must be
+    /// called once, before the first change.
+    ///
+    /// # Errors
+    /// As [`PageStore::scan_index_for_free_space`].
+    pub async fn prepare_for_changes(&self, turn: u64) -> Result<(), StoreError> {
+        self.load_extent_usage().await?;
+        self.check_part_of_index(turn).await?;
+        // The table still counts the blobs below an unreadable node.
+        if self.is_usage_from_table.get() && self.damage.has_met_unreadable_node.get() {
+            self.scan_index_for_free_space().await?;
+        }
+        Ok(())
+    }
+
+    /// Reads a few nodes of the usage table, or walks the index if the last commit has no usable table.
     ///
     /// # Errors
     /// As [`PageStore::scan_index_for_free_space`].

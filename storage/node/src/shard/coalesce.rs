@@ -203,11 +203,7 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             let store = node.store.borrow().clone();
-            let loaded = async {
-                store.load_extent_usage().await?;
-                store.check_part_of_index(self.slots.sequence()).await
-            };
-            match loaded.await {
+            match store.prepare_for_changes(self.slots.sequence()).await {
                 Ok(()) => node.is_free_space_known.set(true),
                 Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
                 Err(error) => return Err(error.into()),

@@ -50,8 +50,7 @@ fn image_range(store: &PageStore<CrashSimPages>, page: u64) -> std::ops::Range<u
 fn open(storage: &CrashSimStorage) -> PageStore<CrashSimPages> {
     let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("the file is there");
     let store = block_on(PageStore::open(device, STORE_ID, options(4))).expect("a superblock is whole");
-    block_on(store.load_extent_usage()).expect("the file is whole");
-    block_on(store.check_part_of_index(0)).expect("the device works");
+    block_on(store.prepare_for_changes(0)).expect("the file is whole");
     store
 }
 
