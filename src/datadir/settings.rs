@@ -395,6 +395,16 @@ fn embedded_record_cache_bytes(settings: &Settings) -> usize {
         .min(bytes(Parameter::MemoryLimit).unwrap_or(usize::MAX) / 16)
 }
 
+/// Returns the memory for the caches of an embedded cluster's page indexes. They never shrink, so they follow the pool's
+/// smallest size.
+fn embedded_index_cache_bytes(settings: &Settings) -> Result<usize> {
+    let buffer_pages = settings.int(Parameter::SharedBuffers) as usize;
+    let pages = capacity_bounds(settings)?.map_or(buffer_pages, |(min, _)| pool_pages_for_capacity(min));
+    let limit_bytes =
+        usize::try_from(settings.int(Parameter::MemoryLimit) * 1024).ok().filter(|bytes| *bytes > 0);
+    Ok((pages * redoubt_page::PAGE_BYTES).min(limit_bytes.unwrap_or(usize::MAX)) / 16)
+}
+
 /// Returns the options for creating and running an embedded cluster.
 pub(crate) fn embedded_options(
     segment_pages: Option<u64>,
@@ -407,9 +417,8 @@ pub(crate) fn embedded_options(
     // If all blocks of a chunk fit in the cache, each is decompressed only once for the pages of a table and of its
     // indexes.
     shard.cached_blocks = shard.cached_blocks.max(shard.tail_cache_bytes / (256 << 10));
-    // Each shard has three page stores. Together, the caches of their indexes may take a sixteenth of `shared_buffers`.
-    let buffer_bytes = settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES;
-    shard.raise_index_cache_limit(buffer_bytes / 16 / (3 * shards));
+    // Each shard has three page stores.
+    shard.raise_index_cache_limit(embedded_index_cache_bytes(settings)? / (3 * shards));
     Ok(EmbeddedOptions {
         segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
         shard_options: shard,
