@@ -110,7 +110,9 @@ impl LogTail {
             }
             None => {
                 trimmed = self.trim();
-                let mut mtrs = Vec::with_capacity(self.chunks.back().map_or(1, |chunk| chunk.mtrs.len()));
+                // With some room to spare, a chunk like the last one does not double its vector.
+                let last_count = self.chunks.back().map_or(1, |chunk| chunk.mtrs.len());
+                let mut mtrs = Vec::with_capacity(last_count + last_count / 8);
                 mtrs.push((cpl, mtr));
                 let offset_bytes = self.appended_bytes;
                 self.chunks.push_back(Arc::new(Chunk { previous_lsn, offset_bytes, len_bytes: bytes, mtrs }));

@@ -236,6 +236,8 @@ impl TransportShared {
             if !queues.can_send() {
                 return;
             }
+            // Other threads may send later packets during the next round, and QUIC would count these as lost.
+            MutexGuard::unlocked(queues, || self.socket.send(outgoing));
         }
     }
 
