@@ -143,6 +143,8 @@ struct BaseImageState {
     /// The parts (page ranges) whose pages have been loaded into `pages`. Those pages are current as of `lsn`.
     loaded_page_ranges: BTreeSet<u64>,
     pages: ScratchPages,
+    /// Page 0, if it has been read since the last log was applied.
+    first_page: Option<Page>,
 }
 
 impl BaseImage {
@@ -332,6 +334,12 @@ impl BaseImage {
     /// When an object that covers the page is damaged, or the temporary file fails.
     pub fn read_page(&self, id: PageId) -> Result<Page> {
         let mut state = self.state.lock();
+        // A new clone reads only this page, several times.
+        if id == PageId::new(0) && !state.loaded_page_ranges.contains(&0) {
+            let page =
+                state.first_page.take().map_or_else(|| self.current_content(&state, 0)?.read_page(id), Ok)?;
+            return Ok(state.first_page.insert(page).clone());
+        }
         self.unpack_part(&mut state, id.get() / PAGES_PER_BACKUP_PART)?;
         state.pages.page_copy(id)
     }
@@ -408,6 +416,7 @@ impl BaseImage {
                 unsaved_records,
                 loaded_page_ranges: unpacked_parts,
                 pages,
+                first_page: None,
             }),
         })
     }
@@ -424,6 +433,7 @@ impl BaseImage {
     ) -> Result<ControlFlow<()>> {
         let (state, consistent) =
             (&mut *self.state.lock(), plan.map_or(Lsn::ZERO, |plan| plan.best_base_backup().upto_lsn));
+        state.first_page = None;
         let is_beyond = |cpl, committed| plan.is_some_and(|plan| plan.is_beyond_target(cpl, committed));
         // Recognising a commit takes its page, which must then be kept current.
         let tracks_commits = plan.is_none_or(|plan| !plan.is_for_branch);
@@ -464,8 +474,16 @@ impl BaseImage {
     }
 
     fn assemble_current_part(&self, state: &BaseImageState, part: u64) -> Result<Vec<Page>> {
+        self.current_content(state, part)?.build_pages().collect()
+    }
+
+    fn current_content(&self, state: &BaseImageState, part: u64) -> Result<PartContent> {
         let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
-        self.build_pages_of_part(part, objects, state.unsaved_records.get(&part).cloned().unwrap_or_default())
+        self.content_with_unsaved(
+            part,
+            objects,
+            state.unsaved_records.get(&part).cloned().unwrap_or_default(),
+        )
     }
 
     fn unpack_part(&self, state: &mut BaseImageState, part: u64) -> Result<()> {
@@ -476,18 +494,16 @@ impl BaseImage {
         Ok(())
     }
 
-    /// Builds the pages of one page range of a point-in-time image, from the range's stored objects and its `unsaved`
-    /// log records. Returns the pages in their stored form, omitting those that were never written.
-    fn build_pages_of_part(
+    /// Reads a part's stored objects, and adds its `unsaved` log records.
+    fn content_with_unsaved(
         &self,
         part: u64,
         objects: &[ArchiveObjectName],
         unsaved: Vec<u8>,
-    ) -> Result<Vec<Page>> {
+    ) -> Result<PartContent> {
         let mut content = self.read_part_content(part, objects)?;
         let name = ArchiveObjectName { kind: ObjectKind::Changes, part, ..ArchiveObjectName::default() };
-        content.push(name, unsaved)?;
-        content.build_pages().collect()
+        content.push(name, unsaved).map(|()| content)
     }
 
     /// Reads what the image inherits of a part, and then the part's own `objects`.

@@ -318,10 +318,10 @@ impl PageSortedLogUpdate {
             archive,
             &plan,
             self.commit_time_fn,
-            |page_sorted_log| page_sorted_log.checkpoint().map(drop),
+            |page_sorted_log| page_sorted_log.checkpoint(),
             &mut |_, _| {},
         )?;
-        page_sorted_log.checkpoint().map(drop)
+        page_sorted_log.checkpoint()
     }
 
     /// Deletes every second checkpoint (saved earlier state) of the archive's page-sorted copies of the log, if those

@@ -94,6 +94,14 @@ impl PartContent {
         Ok(Some(page))
     }
 
+    /// Builds a page in the form in which it is read, without a checksum.
+    pub(super) fn read_page(&self, id: PageId) -> Result<Page> {
+        let Some(mut page) = self.build_page(id)? else { return Ok(Page::never_written(id)) };
+        let (newest, _) = self.objects.last().expect("the page comes from an object");
+        page.verify_and_clear_checksum(id).map_err(|error| damaged_object_error(newest, error))?;
+        Ok(page)
+    }
+
     /// Builds the pages in order, and omits those that were never written.
     pub(super) fn build_pages(&self) -> impl Iterator<Item = Result<Page>> {
         let first = self.number.saturating_mul(PAGES_PER_BACKUP_PART);

@@ -17,6 +17,8 @@ const MAX_OBJECTS_PER_PART: usize = 16;
 /// When the stored log records of a page range reach this size, they are applied to the range's page images. The images
 /// are never larger than this.
 const MAX_PART_LOG_BYTES: u64 = PART_BYTES;
+/// That size in the origin of a branch, for which somebody is waiting.
+const MAX_BRANCH_PART_LOG_BYTES: u64 = 3 * PART_BYTES;
 
 /// The size at which a *pack*, an object with the log records of several page ranges, is closed. A range with at least
 /// this many records gets an object of its own.
@@ -27,15 +29,16 @@ const MAX_PACKS_PER_PART: usize = 16;
 impl BaseImage {
     /// Saves a new point-in-time image on its way to the target of its plan, or at that target.
     pub(super) fn save_as_planned(&self, plan: &RestorePlan) -> Result<()> {
-        if plan.is_for_branch {
-            self.write_packs()?;
+        if !plan.is_for_branch {
+            return self.save();
         }
-        self.save()
+        self.write_packs()?;
+        self.save_with_log_limit(MAX_BRANCH_PART_LOG_BYTES)
     }
 
     /// Moves the unsaved records of the page ranges that have few into packs. The index names a pack for each of its
     /// ranges. A range that has too many objects is left out, so that the next save merges them.
-    fn write_packs(&self) -> Result<()> {
+    pub(super) fn write_packs(&self) -> Result<()> {
         let (state, time) = (&mut *self.state.lock(), Time::now());
         let mut packs = Vec::<(Vec<u64>, Vec<u8>)>::new();
         let is_packed = |(part, records): &(&u64, &Vec<u8>)| {
@@ -82,7 +85,11 @@ impl BaseImage {
     /// # Errors
     /// When the directory cannot be written, or an object is damaged. Nothing is lost in that case.
     pub fn save(&self) -> Result<()> {
-        let index = self.checkpoint()?;
+        self.save_with_log_limit(MAX_PART_LOG_BYTES)
+    }
+
+    fn save_with_log_limit(&self, max_part_log_bytes: u64) -> Result<()> {
+        let index = self.write_objects_and_index(max_part_log_bytes)?;
         let all = self.store.list_objects_of_kinds(&[
             ObjectKind::BaseImageIndex,
             ObjectKind::PageImages,
@@ -98,9 +105,14 @@ impl BaseImage {
         self.store.delete(&Vec::from_iter(unneeded))
     }
 
-    /// Saves this point-in-time image, and keeps the objects of its earlier saved states. Returns the name of the index
-    /// object that lists the new state's objects. The name's `serial` field holds the time of the last change.
-    pub(super) fn checkpoint(&self) -> Result<ArchiveObjectName> {
+    /// Saves this point-in-time image, and keeps the objects of its earlier saved states.
+    pub(super) fn checkpoint(&self) -> Result<()> {
+        self.write_objects_and_index(MAX_PART_LOG_BYTES).map(drop)
+    }
+
+    /// Returns the name of the index object that lists the new state's objects. The name's `serial` field holds the time
+    /// of the last change.
+    fn write_objects_and_index(&self, max_part_log_bytes: u64) -> Result<ArchiveObjectName> {
         let (mut index, lsn, changed) = {
             let state = self.state.lock();
             (state.index.clone(), state.lsn, state.unsaved_records.keys().copied().collect::<Vec<_>>())
@@ -114,7 +126,10 @@ impl BaseImage {
         };
         let save = |part: &u64| {
             let objects = index.parts.get(part).cloned().unwrap_or_default();
-            Ok((*part, self.save_page_range(ArchiveObjectName { part: *part, ..name }, objects)?))
+            Ok((
+                *part,
+                self.save_page_range(ArchiveObjectName { part: *part, ..name }, objects, max_part_log_bytes)?,
+            ))
         };
         let saved = parallel_map(&changed, save).collect::<Result<Vec<_>>>()?;
         let new_objects = saved.iter().filter_map(|(_, objects)| objects.last());
@@ -139,14 +154,16 @@ impl BaseImage {
         &self,
         name: ArchiveObjectName,
         mut objects: Vec<ArchiveObjectName>,
+        max_log_bytes: u64,
     ) -> Result<Vec<ArchiveObjectName>> {
         let (mut kind, mut content) =
             (ObjectKind::Changes, self.state.lock().unsaved_records[&name.part].clone());
         let changes = objects.iter().filter(|object| object.kind == ObjectKind::Changes);
         if changes.map(|object| object.serial).fold(content.len() as u64, u64::saturating_add)
-            >= MAX_PART_LOG_BYTES
+            >= max_log_bytes
         {
-            let pages = self.build_pages_of_part(name.part, &std::mem::take(&mut objects), content)?;
+            let whole = self.content_with_unsaved(name.part, &std::mem::take(&mut objects), content)?;
+            let pages = whole.build_pages().collect::<Result<Vec<_>>>()?;
             (kind, content) = (
                 ObjectKind::PageImages,
                 pages.iter().map(|page| &page.bytes()[..]).collect::<Vec<_>>().concat(),

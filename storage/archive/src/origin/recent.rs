@@ -115,10 +115,15 @@ fn advance_from_newest_checkpoint(
     let store = Store::create(start.location.clone())?;
     let scratch = start.location.directory().expect("the archive is a directory");
     let image = BaseImage::from_archived_index(archive, store, Some(source), (index, lsn), scratch)?;
-    let save = |image: &BaseImage| image.save_as_planned(&plan);
+    let save = |image: &BaseImage| image.write_packs().and_then(|()| image.save());
     image.advance_to_target(archive, &plan, commit_time, save, &mut |_, _| {})?;
     save(&image)?;
     remove_except(archive.location(), Some(&start.location))
+}
+
+/// Whether an archive has a recent image, or has begun one.
+pub(super) fn exists(archive: &Location) -> bool {
+    archive.join(RECENT_IMAGES_FOLDER).directory().is_some_and(|folder| folder.exists())
 }
 
 /// Deletes the recent image of an archive.

@@ -9,7 +9,7 @@ use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 
 use super::part::PART_BYTES;
-use super::recent::SMALL_VOLUME_BYTES;
+use super::recent::{self, SMALL_VOLUME_BYTES};
 use super::{BaseImage, BaseImageIndex, head};
 use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
@@ -193,6 +193,7 @@ impl Archive {
         let base = plan.best_base_backup();
         let checkpoint = || BaseImageSource::new(self.store.clone(), &base).find_checkpoint(plan);
         base.part <= SMALL_VOLUME_BYTES / PART_BYTES
+            && !recent::exists(self.location())
             && checkpoint().is_none_or(|(index, _)| index.volume_bytes() <= SMALL_VOLUME_BYTES)
     }
 }
