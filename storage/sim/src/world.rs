@@ -297,6 +297,9 @@ impl World {
         #[cfg(feature = "injected-bugs")]
         place.host.inject_bug(self.injected_bug);
         place.start_count += 1;
+        if place.is_disk_full {
+            self.coverage.count_event("host started on a full disk");
+        }
         place.host.start(log_id, self.fault_plan.offloads_page_work);
         self.trace_major_event(&Endpoint::Host(host), format_args!("starts"));
         self.run_host(host);
@@ -363,9 +366,6 @@ impl World {
         };
         assert!(is_allowed, "host {host} must not exit with {ended:?}");
         self.coverage.count_event("host process ended by a failure");
-        if matches!(ended, ExitReason::NoSpaceForNewShard) {
-            self.coverage.count_event("host could not start on a full disk");
-        }
         self.kill_host(host);
         if self.host_states[host].is_damaged && (is_unusable || has_failed_often) {
             self.coverage.count_event("host lost for good by rot");

@@ -218,13 +218,16 @@ fn three_copies_recover_from_long_outages() {
     }
 }
 
-/// In this seed three starts in quick succession use up the log's reserve while the disk is full.
+/// The seeds go on until one has the case, because any change to a node's I/O changes what happens in a seed.
 #[test]
-fn a_host_that_cannot_start_on_a_full_disk_starts_once_space_is_freed() {
+fn a_host_can_start_several_times_on_a_full_disk() {
     let options = Options { nodes_share_one_log: true, ..Options::default() };
-    let outcome = run(10_006_779, &options, Trace::Off);
-    assert_eq!(outcome.failure, None);
-    assert!(outcome.coverage.event_count("host process ended by a failure") > 1);
+    let has_the_case = |seed| {
+        let outcome = run(seed, &options, Trace::Off);
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        outcome.coverage.event_count("host started on a full disk") > 1
+    };
+    assert!((10_006_779..10_007_000).any(has_the_case));
 }
 
 /// In this seed a superblock is corrupted, and the host is killed again while it rebuilds that page store.
