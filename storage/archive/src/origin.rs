@@ -224,7 +224,7 @@ impl BaseImage {
             archive,
             plan,
             commit_time,
-            |image| image.save_as_planned(plan),
+            |image| image.save_as_planned(plan).map(ControlFlow::Continue),
             progress,
         )?;
         base_image.save_as_planned(plan).map(|()| base_image)
@@ -266,7 +266,7 @@ impl BaseImage {
                 archive,
                 plan,
                 commit_time,
-                |image| image.save_as_planned(plan),
+                |image| image.save_as_planned(plan).map(ControlFlow::Continue),
                 progress,
             )
         })?;
@@ -274,13 +274,13 @@ impl BaseImage {
     }
 
     /// Applies the archived log up to a restore plan's target. Calls `save` whenever the buffer of unsaved records is
-    /// full.
+    /// full, and ends early if that returns `Break`.
     fn advance_to_target(
         &self,
         archive: &Archive,
         plan: &RestorePlan,
         commit_time: CommitTimeFn,
-        save: impl Fn(&Self) -> Result<()>,
+        save: impl Fn(&Self) -> Result<ControlFlow<()>>,
         progress: ProgressCallback<'_>,
     ) -> Result<()> {
         let (base, lsn) = (plan.best_base_backup(), self.lsn());
@@ -290,8 +290,8 @@ impl BaseImage {
             if self.apply_log(&log[done], &content?, commit_time, Some(plan))?.is_break() {
                 break;
             }
-            if self.is_save_due() {
-                save(self)?;
+            if self.is_save_due() && save(self)?.is_break() {
+                break;
             }
             progress(done as u64, log.len() as u64);
         }

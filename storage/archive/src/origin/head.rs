@@ -5,6 +5,7 @@
 //! a hold is removed at any sign of damage.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
@@ -318,7 +319,7 @@ impl PageSortedLogUpdate {
             archive,
             &plan,
             self.commit_time_fn,
-            |page_sorted_log| page_sorted_log.checkpoint(),
+            |page_sorted_log| page_sorted_log.checkpoint().map(ControlFlow::Continue),
             &mut |_, _| {},
         )?;
         page_sorted_log.checkpoint()

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::BaseImage;
 use super::part::PART_BYTES;
+use super::{BaseImage, BaseImageIndex};
 use crate::error::Result;
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
@@ -25,6 +25,14 @@ const MAX_BRANCH_PART_LOG_BYTES: u64 = 3 * PART_BYTES;
 const PACK_BYTES: usize = 256 << 10;
 /// How many packs a page range may have beyond [`MAX_OBJECTS_PER_PART`].
 const MAX_PACKS_PER_PART: usize = 16;
+
+impl BaseImageIndex {
+    /// Whether every part can take a pack, and then still those of a branch. A part that cannot is merged, which reads
+    /// all its packs.
+    pub(super) fn has_room_for_packs(&self) -> bool {
+        self.parts.values().all(|objects| objects.len() + 3 <= MAX_OBJECTS_PER_PART + MAX_PACKS_PER_PART)
+    }
+}
 
 impl BaseImage {
     /// Saves a new point-in-time image on its way to the target of its plan, or at that target.
@@ -195,7 +203,6 @@ pub(super) mod tests {
 
     use super::*;
     use crate::base_backup::{Manifest, PAGES_PER_BACKUP_PART};
-    use crate::origin::BaseImageIndex;
     use crate::store::Store;
 
     pub(in crate::origin) const PART_COUNT: u64 = 40;

@@ -2,6 +2,7 @@
 //! starts from it, and so has little log left to sort. See rule 20 in this crate's README.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -109,15 +110,19 @@ fn advance_from_newest_checkpoint(
         (None, Some(name)) => (source.read_checkpoint(name)?, start.lsn),
         (None, None) => BaseImageIndex::from_base_backup(&archive.store, base)?,
     };
-    if index.base != Some(base) || index.volume_bytes() <= SMALL_VOLUME_BYTES {
+    if index.base != Some(base) || index.volume_bytes() <= SMALL_VOLUME_BYTES || !index.has_room_for_packs() {
         return Ok(());
     }
     let store = Store::create(start.location.clone())?;
     let scratch = start.location.directory().expect("the archive is a directory");
     let image = BaseImage::from_archived_index(archive, store, Some(source), (index, lsn), scratch)?;
-    let save = |image: &BaseImage| image.write_packs().and_then(|()| image.save());
+    let save = |image: &BaseImage| -> Result<_> {
+        image.write_packs().and_then(|()| image.save())?;
+        let has_room = image.state.lock().index.has_room_for_packs();
+        Ok(if has_room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    };
     image.advance_to_target(archive, &plan, commit_time, save, &mut |_, _| {})?;
-    save(&image)?;
+    save(&image).map(drop)?;
     remove_except(archive.location(), Some(&start.location))
 }
 
