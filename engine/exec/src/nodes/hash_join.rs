@@ -143,6 +143,11 @@ impl HashJoinState {
         if table.bytes() < batches.batch_doubling_threshold_bytes() {
             return Ok(());
         }
+        // No split separates the rows of one key. Rows with other keys may follow.
+        if table.has_only_one_hash() {
+            batches.min_bytes_to_split = 2 * table.bytes();
+            return Ok(());
+        }
         batches.double_batch_count()?;
         let (full, mut copy) = (std::mem::replace(table, fresh), Vec::new());
         full.for_each_row(|hash, row| {

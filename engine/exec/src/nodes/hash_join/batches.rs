@@ -106,6 +106,9 @@ impl JoinBatches {
             self.outer[self.current_batch] = RecordStream::default();
             self.cursor = StreamCursor::default();
             self.current_batch += 1;
+            if self.min_bytes_to_split != usize::MAX {
+                self.min_bytes_to_split = 0;
+            }
             if self.current_batch == self.batch_count() {
                 self.current_batch -= 1;
                 return Ok(false);

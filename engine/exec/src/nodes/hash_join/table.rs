@@ -52,6 +52,10 @@ impl JoinHashTable {
         self.bytes() > self.reservation.spill_threshold_bytes(limit_bytes)
     }
 
+    pub(super) fn has_only_one_hash(&self) -> bool {
+        self.hashes.iter().all(|hash| *hash == self.hashes[0])
+    }
+
     /// Learns again what the session can spare, after other memory has been released.
     pub(super) fn report_memory(&mut self) -> PgResult<()> {
         self.reservation.report_and_check_limit()
