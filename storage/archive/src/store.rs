@@ -291,7 +291,7 @@ impl Store {
             use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
             match names
                 .chunk_by(|a, b| a.kind == b.kind)
-                .try_for_each(|names| hard_link_objects(names, from, to))
+                .try_for_each(|names| files::hard_link_objects(names, from, to))
             {
                 Err(error)
                     if matches!(
@@ -536,21 +536,6 @@ fn verified_payload<'a>(name: &ArchiveObjectName, object: &'a [u8]) -> Result<&'
         return Err(damaged_object_error(name, "its checksum is wrong"));
     }
     Ok(packed)
-}
-
-/// Hard-links objects, which must all be of one kind, into another directory.
-fn hard_link_objects(names: &[ArchiveObjectName], from: &Path, to: &Path) -> io::Result<()> {
-    let folder = to.join(names[0].kind.folder());
-    make_directory(&folder)?;
-    for path in names.iter().map(ArchiveObjectName::to_string) {
-        match fs::hard_link(from.join(&path), to.join(&path)) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(io::Error::new(error.kind(), format!("{path}: {error}")));
-            }
-            _ => {}
-        }
-    }
-    File::open(folder)?.sync_all()
 }
 
 fn staging_directory(root: &Path) -> io::Result<PathBuf> {

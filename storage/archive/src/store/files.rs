@@ -1,13 +1,13 @@
 //! File I/O for a store in a directory, with control over the kernel's page cache.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
 use rustix::fs::{Advice, AtFlags, fadvise, statat};
 use rustix::io::Errno;
 
-use super::{Store, verified_payload};
+use super::{Store, make_directory, verified_payload};
 use crate::catalog::ArchiveCatalog;
 use crate::error::Result;
 use crate::name::{ArchiveObjectName, ObjectKind};
@@ -76,6 +76,21 @@ impl Store {
     }
 }
 
+/// Hard-links objects, which must all be of one kind, into another directory.
+pub(super) fn hard_link_objects(names: &[ArchiveObjectName], from: &Path, to: &Path) -> io::Result<()> {
+    let folder = to.join(names[0].kind.folder());
+    make_directory(&folder)?;
+    for path in names.iter().map(ArchiveObjectName::to_string) {
+        match fs::hard_link(from.join(&path), to.join(&path)) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                return Err(io::Error::new(error.kind(), format!("{path}: {error}")));
+            }
+            _ => {}
+        }
+    }
+    File::open(folder)?.sync_all()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -83,7 +98,7 @@ mod tests {
     /// Returns the bytes that this thread reads from disk during `work`, as counted by the kernel.
     fn count_disk_read_bytes<T>(work: impl FnOnce() -> T) -> usize {
         let so_far = || {
-            let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+            let counts = fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
             counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
         };
         let before = so_far();
@@ -96,11 +111,11 @@ mod tests {
         let (dir, mut content) = (tempfile::tempdir().expect("a directory"), vec![0; 4 << 20]);
         getrandom::fill(&mut content).expect("random bytes");
         let path = dir.path().join("plain");
-        std::fs::write(&path, &content).expect("written");
+        fs::write(&path, &content).expect("written");
         let plain = File::open(&path).expect("opened");
         plain.sync_all().expect("flushed");
         fadvise(&plain, 0, None, Advice::DontNeed).expect("advised");
-        if count_disk_read_bytes(|| std::fs::read(&path)) < content.len() / 2 {
+        if count_disk_read_bytes(|| fs::read(&path)) < content.len() / 2 {
             println!("SKIPPED: TMPDIR is on no disk whose reads the kernel counts");
             return;
         }
