@@ -2,6 +2,7 @@
 //! with lengths before contents. Decoding never panics, and never allocates space for more elements than the input
 //! could contain.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{DecodeError as RecordDecodeError, Lsn, MembershipEpoch, PgId, VolumeEpoch};
 
@@ -9,7 +10,11 @@ use crate::batch::BatchError;
 use crate::geometry::{GroupMember, Membership, ReadWriteQuorums};
 use crate::history::{HistoryError, TruncatedRange, TruncationHistory};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
+use crate::message::Address;
 use crate::quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet};
+
+/// In the place of a history's number of ranges, this says that the history equals the previous one in the frame.
+const REPEATED_HISTORY: u32 = u32::MAX;
 
 /// Why bytes cannot be decoded as a message or a stored control state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,11 +59,13 @@ impl From<RecordDecodeError> for DecodeError {
 /// Appends encoded values to a buffer.
 pub(crate) struct Encoder<'a> {
     out: &'a mut Vec<u8>,
+    /// The last history that was written to the frame.
+    pub(crate) last_history: Option<Arc<TruncationHistory>>,
 }
 
 impl<'a> Encoder<'a> {
     pub(crate) fn new(out: &'a mut Vec<u8>) -> Encoder<'a> {
-        Encoder { out }
+        Encoder { out, last_history: None }
     }
 
     pub(crate) fn u8(&mut self, value: u8) {
@@ -97,8 +104,16 @@ impl<'a> Encoder<'a> {
         self.u64(value.get());
     }
 
-    pub(crate) fn history(&mut self, history: &TruncationHistory) {
+    pub(crate) fn address(&mut self, address: Address) {
+        self.u32(address.pg.get());
+        self.u64(address.segment.get());
+    }
+
+    pub(crate) fn history(&mut self, history: &Arc<TruncationHistory>) {
         self.u64(history.epoch().get());
+        if self.last_history.replace(Arc::clone(history)).as_ref() == Some(history) {
+            return self.u32(REPEATED_HISTORY);
+        }
         self.list_len(history.ranges().len());
         for range in history.ranges() {
             self.lsn(range.start_lsn);
@@ -147,11 +162,13 @@ impl<'a> Encoder<'a> {
 pub(crate) struct Decoder<'a> {
     bytes: &'a [u8],
     position: usize,
+    /// The last history that was read from the frame.
+    last_history: Option<Arc<TruncationHistory>>,
 }
 
 impl<'a> Decoder<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Decoder<'a> {
-        Decoder { bytes, position: 0 }
+        Decoder { bytes, position: 0, last_history: None }
     }
 
     /// How many bytes have been read.
@@ -235,8 +252,8 @@ impl<'a> Decoder<'a> {
         Ok(Lsn::new(self.u64()?))
     }
 
-    pub(crate) fn pg(&mut self) -> Result<PgId, DecodeError> {
-        Ok(PgId::new(self.u32()?))
+    pub(crate) fn address(&mut self) -> Result<Address, DecodeError> {
+        Ok(Address { pg: PgId::new(self.u32()?), segment: self.segment_id()? })
     }
 
     pub(crate) fn segment_id(&mut self) -> Result<SegmentId, DecodeError> {
@@ -259,8 +276,14 @@ impl<'a> Decoder<'a> {
         Ok(VolumeId::new(self.array()?))
     }
 
-    pub(crate) fn history(&mut self) -> Result<TruncationHistory, DecodeError> {
+    /// Reads a history. One that repeats the previous history shares its memory.
+    pub(crate) fn history(&mut self) -> Result<Arc<TruncationHistory>, DecodeError> {
         let epoch = self.volume_epoch()?;
+        let bad_repetition = DecodeError::OutOfRange { field: "repeated history", value: epoch.get() };
+        if self.bytes[self.position..].starts_with(&REPEATED_HISTORY.to_le_bytes()) {
+            self.u32()?;
+            return self.last_history.clone().filter(|last| last.epoch() == epoch).ok_or(bad_repetition);
+        }
         let count = self.list_len("truncated ranges", 24)?;
         let mut ranges = Vec::with_capacity(count);
         for _ in 0..count {
@@ -270,7 +293,11 @@ impl<'a> Decoder<'a> {
                 epoch: self.volume_epoch()?,
             });
         }
-        Ok(TruncationHistory::from_ranges(epoch, ranges)?)
+        let history = Arc::new(TruncationHistory::from_ranges(epoch, ranges)?);
+        if self.last_history.replace(Arc::clone(&history)).as_ref() == Some(&history) {
+            return Err(bad_repetition);
+        }
+        Ok(history)
     }
 
     pub(crate) fn membership(&mut self) -> Result<Membership, DecodeError> {

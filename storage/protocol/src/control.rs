@@ -107,8 +107,7 @@ impl ControlState {
         let mut w = Encoder::new(out);
         w.u8(CONTROL_VERSION);
         w.bytes(&self.volume.get());
-        w.u32(self.address.pg.get());
-        w.u64(self.address.segment.get());
+        w.address(self.address);
         w.u64(self.geometry.segment_pages());
         w.u64(self.volume_epoch.get());
         w.u64(self.history_writer_epoch.get());
@@ -128,14 +127,14 @@ impl ControlState {
             return Err(DecodeError::Version(version));
         }
         let volume = r.volume_id()?;
-        let address = Address { pg: r.pg()?, segment: r.segment_id()? };
+        let address = r.address()?;
         let pages = r.u64()?;
         let geometry = VolumeGeometry::new(pages)
             .ok_or(DecodeError::OutOfRange { field: "segment pages", value: pages })?;
         let volume_epoch = r.volume_epoch()?;
         let history_writer_epoch = r.volume_epoch()?;
         let has_joined = r.bool("joined")?;
-        let history = Arc::new(r.history()?);
+        let history = r.history()?;
         let membership = Arc::new(r.membership()?);
         r.finish()?;
         let state = ControlState {

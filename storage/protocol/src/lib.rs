@@ -112,7 +112,10 @@ pub use volume_recovery::{RecoveryCore, RecoveryState};
 pub use wall_clock::{
     ClockJumpDetector, ClockStamp, LogRangeForTime, TimeLookupResult, find_time_in_log, min_elapsed_us,
 };
-pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
+pub use wire::{
+    Bundler, FRAME_HEADER_BYTES, MAX_BODY_BYTES, MAX_BUNDLE_BYTES, MAX_BUNDLE_MESSAGES, PROTOCOL_VERSION,
+    body_length, decode_frame, is_bundle,
+};
 pub use writer::{
     AppendBudget, AppendedMtr, DeferEncodingFn, InitialGroupState, LSN_ALLOCATION_LIMIT, LazyBatch,
     MIN_UNACKED_LIMIT_BYTES, NewRecord, OutgoingMessage, SegmentView, SegmentsWithDueMessages, SendPacing,

@@ -1,6 +1,7 @@
 //! Tests that involve several state machines, and table-driven tests.
 
 mod batch_tables;
+mod bundle_tables;
 mod catch_up_tables;
 mod changes;
 mod checkers;

@@ -23,8 +23,11 @@ use crate::message::*;
 use crate::rejection::RejectReason;
 use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
 
+mod bundle;
 mod data;
 mod images;
+
+pub use bundle::{Bundler, MAX_BUNDLE_BYTES, MAX_BUNDLE_MESSAGES, decode_frame, is_bundle};
 
 /// The protocol version of this build. Any change to a message's encoding must increment it.
 pub const PROTOCOL_VERSION: u8 = 3;
@@ -61,9 +64,7 @@ impl Message {
         let start = head.len();
         head.extend_from_slice(&[PROTOCOL_VERSION, self.kind(), 0, 0, 0, 0, 0, 0]);
         let mut writer = Encoder::new(head);
-        let address = self.address();
-        writer.u32(address.pg.get());
-        writer.u64(address.segment.get());
+        writer.address(self.address());
         let tail = self.encode_body(&mut writer);
         let body = head.len() - start - FRAME_HEADER_BYTES + tail.as_ref().map_or(0, |t| t.len());
         assert!(body <= MAX_BODY_BYTES, "a message of {body} bytes is too long to send");
@@ -85,19 +86,10 @@ impl Message {
     /// # Errors
     /// Fails unless the bytes are exactly one well-formed message.
     pub fn decode(frame: &SharedBytes) -> Result<Message, DecodeError> {
-        let header = frame.first_chunk::<FRAME_HEADER_BYTES>().ok_or(DecodeError::Truncated)?;
-        let length = body_length(header)?;
-        let found = frame.len() - FRAME_HEADER_BYTES;
-        if found < length {
-            return Err(DecodeError::Truncated);
-        }
-        if found > length {
-            return Err(DecodeError::Trailing(found - length));
-        }
-        let body = frame.slice(FRAME_HEADER_BYTES..frame.len());
+        let body = frame_body(frame)?;
         let mut reader = Decoder::new(&body);
-        let address = Address { pg: reader.pg()?, segment: reader.segment_id()? };
-        let message = decode_body(header[1], address, &mut reader, &body)?;
+        let address = reader.address()?;
+        let message = decode_body(frame[1], address, &mut reader, &body)?;
         reader.finish()?;
         Ok(message)
     }
@@ -241,6 +233,19 @@ impl Message {
     }
 }
 
+/// Checks a frame's header and length, and returns its body.
+fn frame_body(frame: &SharedBytes) -> Result<SharedBytes, DecodeError> {
+    let length = body_length(frame.first_chunk().ok_or(DecodeError::Truncated)?)?;
+    let found = frame.len() - FRAME_HEADER_BYTES;
+    if found < length {
+        return Err(DecodeError::Truncated);
+    }
+    if found > length {
+        return Err(DecodeError::Trailing(found - length));
+    }
+    Ok(frame.slice(FRAME_HEADER_BYTES..frame.len()))
+}
+
 fn write_epochs(w: &mut Encoder<'_>, epochs: Epochs) {
     w.u64(epochs.volume.get());
     w.u64(epochs.membership.get());
@@ -335,7 +340,7 @@ fn decode_body(
             to: address,
             request: r.request_id()?,
             volume_epoch: r.volume_epoch()?,
-            history: Arc::new(r.history()?),
+            history: r.history()?,
         }),
         9 => Message::HistoryWritten(HistoryWritten {
             from: address,
@@ -361,7 +366,7 @@ fn decode_body(
             volume: r.volume_id()?,
             segment_pages: r.u64()?,
             volume_epoch: r.volume_epoch()?,
-            history: Arc::new(r.history()?),
+            history: r.history()?,
             membership: Arc::new(r.membership()?),
         })),
         13 => Message::FetchRecords(FetchRecords {
@@ -497,7 +502,7 @@ fn read_seal_report(from: Address, r: &mut Decoder<'_>) -> Result<SealReport, De
         read_floor: r.lsn()?,
         chain_base_lsn: r.lsn()?,
         membership: Arc::new(r.membership()?),
-        history: Arc::new(r.history()?),
+        history: r.history()?,
         contiguous_runs: read_lsn_runs(r)?,
         cpls: read_cpls(r)?,
     })

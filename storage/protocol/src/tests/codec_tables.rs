@@ -24,7 +24,7 @@ use crate::segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply
 use crate::stored_page::{StoredBlob, StoredPage};
 use crate::wire::{FRAME_HEADER_BYTES, body_length};
 
-fn address() -> Address {
+pub(super) fn address() -> Address {
     Address { pg: PgId::new(3), segment: SegmentId::new(0x0102_0304_0506_0708) }
 }
 
@@ -36,7 +36,7 @@ fn epoch(raw: u64) -> VolumeEpoch {
     VolumeEpoch::new(raw)
 }
 
-fn history() -> Arc<TruncationHistory> {
+pub(super) fn history() -> Arc<TruncationHistory> {
     let range =
         |after, upto, by| TruncatedRange { start_lsn: lsn(after), end_lsn: lsn(upto), epoch: epoch(by) };
     Arc::new(
@@ -66,7 +66,7 @@ fn reject_reasons() -> Vec<RejectReason> {
     ]
 }
 
-fn seal_report() -> SealReport {
+pub(super) fn seal_report() -> SealReport {
     SealReport {
         from: address(),
         request: request_id(),
@@ -87,7 +87,7 @@ fn seal_report() -> SealReport {
     }
 }
 
-fn sample_messages() -> Vec<Message> {
+pub(super) fn sample_messages() -> Vec<Message> {
     let epochs = Epochs { volume: epoch(12), membership: MembershipEpoch::new(2) };
     let nested = six_members(1).with_replacement(SegmentId::new(6), member(7, 100)).expect("a change");
     let nested = nested.with_replacement(SegmentId::new(5), member(8, 120)).expect("a nested change");
@@ -382,6 +382,10 @@ fn truncated_messages_are_rejected() {
 fn damaged_messages_never_panic() {
     let mut rng = Rng::new(5);
     let originals: Vec<Vec<u8>> = sample_messages().iter().map(Message::to_bytes).collect();
+    fuzz_damaged_frames(&mut rng, &originals);
+}
+
+pub(super) fn fuzz_damaged_frames(rng: &mut Rng, originals: &[Vec<u8>]) {
     for round in 0..40_000 {
         let mut bytes = originals[round % originals.len()].clone();
         for _ in 0..1 + rng.random_below(4) {

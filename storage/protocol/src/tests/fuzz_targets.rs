@@ -4,14 +4,22 @@ use alloc::vec::Vec;
 
 use crate::bytes::SharedBytes;
 use crate::control::ControlState;
-use crate::message::Message;
+use crate::wire::{Bundler, decode_frame};
 
-/// Decodes `bytes` as one framed message. No input may cause a panic, and a decoded message must re-encode to the same
-/// bytes.
+/// Decodes `bytes` as one frame. No input may cause a panic, and the decoded messages must re-encode to the same bytes.
 pub fn fuzz_message(bytes: &[u8]) {
-    let frame = SharedBytes::from(bytes.to_vec());
-    if let Ok(message) = Message::decode(&frame) {
-        assert_eq!(message.to_bytes(), bytes, "{message:?}");
+    let mut messages = Vec::new();
+    let decoded = decode_frame(&SharedBytes::from(bytes.to_vec()), &mut messages);
+    assert_eq!(decoded.is_err(), messages.is_empty());
+    match &messages[..] {
+        [] => {}
+        [message] => assert_eq!(message.to_bytes(), bytes, "{message:?}"),
+        several => {
+            let (mut bundler, mut frame) = (Bundler::default(), Vec::new());
+            several.iter().for_each(|message| assert!(!bundler.push(message, &mut frame)));
+            bundler.flush(&mut frame);
+            assert_eq!(frame, bytes, "{several:?}");
+        }
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) fn write_range_request(w: &mut Encoder<'_>, m: &ReadRange) -> Option<
     Some(program.into())
 }
 
-fn read_append_header(to: Address, r: &mut Decoder<'_>) -> Result<Append, DecodeError> {
+pub(super) fn read_append_header(to: Address, r: &mut Decoder<'_>) -> Result<Append, DecodeError> {
     Ok(Append {
         to,
         epochs: read_epochs(r)?,
