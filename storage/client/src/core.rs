@@ -351,7 +351,7 @@ impl VolumeCore {
             questions.extend(writing.status_requests(probed, RequestId::new(0)));
         }
         drop(writing);
-        questions.into_iter().for_each(|(node, question)| self.transport.send(node, question));
+        self.transport.send_all(questions);
         self.notify_transport();
     }
 

@@ -9,7 +9,8 @@ pub trait Transport: Send + Sync {
     /// Sends a message to a node. The message may be lost, but must not be altered.
     fn send(&self, node: NodeId, message: Message);
 
-    /// Sends several messages. A network transport batches those for the same shard.
+    /// Sends several messages other than page reads. Those for one shard should reach it together, so that it persists
+    /// them with one flush.
     fn send_all(&self, messages: Vec<(NodeId, Message)>) {
         messages.into_iter().for_each(|(node, message)| self.send(node, message));
     }

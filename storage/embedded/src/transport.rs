@@ -20,18 +20,33 @@ pub(crate) struct ShardTransport {
     placement: ShardPlacement,
 }
 
+impl ShardTransport {
+    /// Calls `send` once for each shard that has messages, with those messages in order.
+    fn send_by_shard(
+        &self,
+        mut messages: Vec<(NodeId, Message)>,
+        send: impl Fn(&ShardHandle, &mut dyn Iterator<Item = Message>),
+    ) {
+        let shard_of = |message: &Message| self.placement.shard_of_group(message.address().pg);
+        while let Some(shard) = messages.first().map(|(_, message)| shard_of(message)) {
+            let own = messages.extract_if(.., |(_, message)| shard_of(message) == shard);
+            send(&self.shards[shard], &mut own.map(|(_, message)| message));
+        }
+    }
+}
+
 impl Transport for ShardTransport {
     fn send(&self, _node: NodeId, message: Message) {
         // The shard finds the node by the segment that the message names.
         self.shards[self.placement.shard_of_group(message.address().pg)].send(WRITER_SENDER, message);
     }
 
-    fn send_reads(&self, mut reads: Vec<(NodeId, Message)>) {
-        let shard_of = |read: &Message| self.placement.shard_of_group(read.address().pg);
-        while let Some(shard) = reads.first().map(|(_, read)| shard_of(read)) {
-            let own = reads.extract_if(.., |(_, read)| shard_of(read) == shard);
-            self.shards[shard].send_reads(WRITER_SENDER, own.map(|(_, read)| read));
-        }
+    fn send_all(&self, messages: Vec<(NodeId, Message)>) {
+        self.send_by_shard(messages, |shard, own| shard.send_changes(WRITER_SENDER, own));
+    }
+
+    fn send_reads(&self, reads: Vec<(NodeId, Message)>) {
+        self.send_by_shard(reads, |shard, own| shard.send_reads(WRITER_SENDER, own));
     }
 
     fn notify_outgoing(&self) {

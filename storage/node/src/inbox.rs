@@ -314,8 +314,13 @@ impl ShardHandle {
         {
             return self.send_reads(from, std::iter::once(message));
         }
+        self.send_changes(from, std::iter::once(message));
+    }
+
+    /// Sends messages other than page reads to the shard, which persists their effects together.
+    pub fn send_changes(&self, from: SenderId, messages: impl Iterator<Item = Message>) {
         let mut inbox = self.inbox();
-        inbox.write_messages.push_back((from, message));
+        inbox.write_messages.extend(messages.map(|message| (from, message)));
         let waiter = inbox.write_loop_waker.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);

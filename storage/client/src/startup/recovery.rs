@@ -160,15 +160,12 @@ impl Recovery {
     fn step(&mut self, changes: &MembershipDriver) -> Result<(), OpenError> {
         let Self { state_machine, transport, receiver, .. } = self;
         let outputs = std::iter::from_fn(|| state_machine.poll_output());
-        transport.send_all(
-            outputs
-                .filter_map(|(to, message)| Some((*self.node_by_segment.get(&to.segment)?, message)))
-                .collect(),
-        );
-        state_machine
-            .poll_segment_lookups()
-            .into_iter()
-            .for_each(|ask| transport.send(ask.node, Message::SegmentLookup(ask)));
+        let mut requests: Vec<_> = outputs
+            .filter_map(|(to, message)| Some((*self.node_by_segment.get(&to.segment)?, message)))
+            .collect();
+        let lookups = state_machine.poll_segment_lookups();
+        requests.extend(lookups.into_iter().map(|ask| (ask.node, Message::SegmentLookup(ask))));
+        transport.send_all(requests);
         match state_machine.state() {
             RecoveryState::Fenced(by) if *by == self.epoch => {
                 let reason =
