@@ -194,6 +194,7 @@ impl Endpoint {
         self.links.retain_active(now, |link| {
             if link.needs_transmit_poll {
                 link.write_queued_messages();
+                socket.frames.add(link.take_frame_counts());
                 while let Some(event) = link.connection.poll_endpoint_events() {
                     if event.is_drained() {
                         self.link_ids.remove(&link.handle);

@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use redoubt_protocol::{FRAME_HEADER_BYTES, Message, SharedBytes, body_length};
+use redoubt_protocol::{
+    Bundler, FRAME_HEADER_BYTES, Message, SharedBytes, body_length, decode_frame, is_bundle,
+};
 
 use crate::batch_compression::decompress_append;
 use crate::compression::{compress, decompress};
@@ -30,6 +32,12 @@ pub(crate) struct FrameWriter {
     pub(crate) is_blocked: bool,
     /// Whether frames are compressed, which they are once the connection is open.
     pub(crate) uses_compression: bool,
+    /// Whether the other member understands bundles.
+    pub(crate) uses_bundles: bool,
+    /// The messages that follow `trailing_bytes`, and will share a frame.
+    bundler: Bundler,
+    /// The number of frames encoded since the connection last took this count.
+    pub(crate) frame_count: u64,
 }
 
 impl FrameWriter {
@@ -37,6 +45,11 @@ impl FrameWriter {
         if self.is_blocked && self.queued_bytes >= MAX_QUEUED_BYTES {
             return;
         }
+        if self.uses_bundles && Bundler::accepts(message) {
+            return self.queue_bundled_frame(|bundler, out| bundler.push(message, out));
+        }
+        self.queue_bundled_frame(Bundler::flush);
+        self.frame_count += 1;
         let before = self.trailing_bytes.len();
         let is_written = self.uses_compression && compress(message, &mut self.trailing_bytes);
         let rest = if is_written { None } else { message.encode(&mut self.trailing_bytes) };
@@ -48,6 +61,13 @@ impl FrameWriter {
         }
     }
 
+    /// Queues the frame that `step` takes from the bundler, if it returns true.
+    fn queue_bundled_frame(&mut self, step: impl FnOnce(&mut Bundler, &mut Vec<u8>) -> bool) {
+        let before = self.trailing_bytes.len();
+        self.frame_count += u64::from(step(&mut self.bundler, &mut self.trailing_bytes));
+        self.queued_bytes += self.trailing_bytes.len() - before;
+    }
+
     /// Records that the stream has accepted `bytes` bytes, including `chunks` complete chunks.
     pub(crate) fn on_written(&mut self, bytes: usize, chunks: usize) {
         self.chunks.drain(..chunks);
@@ -56,8 +76,9 @@ impl FrameWriter {
         self.is_blocked = !self.chunks.is_empty();
     }
 
-    /// Returns all queued data as chunks.
+    /// Returns all queued data as chunks. This ends the current bundle.
     pub(crate) fn chunks(&mut self) -> &mut VecDeque<Bytes> {
+        self.queue_bundled_frame(Bundler::flush);
         if !self.trailing_bytes.is_empty() {
             self.chunks.push_back(Bytes::copy_from_slice(&self.trailing_bytes));
             self.trailing_bytes.clear();
@@ -71,6 +92,10 @@ impl FrameWriter {
 pub(crate) struct FrameReader {
     /// The part of the next frame received so far.
     partial_frame: Vec<u8>,
+    /// Whether the other member may send bundles.
+    pub(crate) accepts_bundles: bool,
+    /// The number of frames decoded since the connection last took this count.
+    pub(crate) frame_count: u64,
 }
 
 impl FrameReader {
@@ -84,7 +109,7 @@ impl FrameReader {
             let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.partial_frame.len();
             if missing == 0 {
                 let frame = decompress(std::mem::take(&mut self.partial_frame))?;
-                messages.push(decompress_append(Message::decode(&SharedBytes::from(frame))?)?);
+                self.decode(&SharedBytes::from(frame), messages)?;
             } else if bytes.is_empty() {
                 return Ok(());
             } else {
@@ -94,6 +119,16 @@ impl FrameReader {
                 bytes = rest;
             }
         }
+    }
+
+    fn decode(&mut self, frame: &SharedBytes, messages: &mut Vec<Message>) -> Result<(), LinkError> {
+        self.frame_count += 1;
+        if self.accepts_bundles && is_bundle(frame) {
+            decode_frame(frame, messages)?;
+        } else {
+            messages.push(decompress_append(Message::decode(frame)?)?);
+        }
+        Ok(())
     }
 }
 
@@ -149,6 +184,20 @@ mod tests {
             reader.push(&bytes[cut_at..], &mut messages).expect("good to the end");
             assert_eq!(messages, sample_messages(), "cut at {cut_at}");
         }
+    }
+
+    #[test]
+    fn bundles_keep_the_order_of_messages_and_need_the_consent_of_both_ends() {
+        let sent = [sample_messages(), sample_messages()].concat();
+        let mut writer = FrameWriter { uses_bundles: true, ..FrameWriter::default() };
+        sent.iter().for_each(|message| writer.push(message));
+        let bytes = writer.chunks().make_contiguous().concat();
+        assert_eq!((writer.frame_count, writer.queued_bytes), (5, bytes.len()));
+        let (mut reader, mut received) =
+            (FrameReader { accepts_bundles: true, ..FrameReader::default() }, Vec::new());
+        reader.push(&bytes, &mut received).expect("good");
+        assert_eq!((reader.frame_count, received), (5, sent));
+        assert!(FrameReader::default().push(&bytes, &mut Vec::new()).is_err());
     }
 
     #[test]

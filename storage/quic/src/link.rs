@@ -20,12 +20,15 @@ use redoubt_protocol::Message;
 
 use crate::admission::MemberAllowlist;
 use crate::error::LinkError;
+use crate::frame_counts::FrameCounts;
 use crate::frames::{FrameReader, FrameWriter};
 use crate::tls::{MemberName, is_issued_to, negotiated_version, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
 /// The connection protocol version from which a node continues a page transfer as of a later VDL.
 const MIN_VERSION_TO_RESUME_TRANSFERS: u8 = 7;
+/// The connection protocol version from which a frame may be a bundle of messages.
+const MIN_VERSION_FOR_BUNDLES: u8 = 7;
 const HELLO_BYTES: usize = 32;
 /// How long a member may take to connect and identify itself.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -215,8 +218,12 @@ impl Link {
                 .set_priority(priority)
                 .map_err(|_| LinkError::Closed)?;
         }
+        let version = negotiated_version(&self.connection);
         self.streams.iter_mut().for_each(|stream| stream.writer.uses_compression = true);
-        self.resumes_transfers = negotiated_version(&self.connection) >= MIN_VERSION_TO_RESUME_TRANSFERS;
+        let changes = &mut self.streams[StreamKind::StateChanges as usize];
+        changes.writer.uses_bundles = version >= MIN_VERSION_FOR_BUNDLES;
+        changes.reader.accepts_bundles = changes.writer.uses_bundles;
+        self.resumes_transfers = version >= MIN_VERSION_TO_RESUME_TRANSFERS;
         self.state = LinkSetupState::Open;
         self.events.push_back(LinkEvent::Opened(other));
         Ok(())
@@ -299,6 +306,15 @@ impl Link {
     /// Whether messages are queued because the stream's window is full.
     pub(crate) fn is_blocked(&self, lane: StreamKind) -> bool {
         self.streams[lane as usize].writer.is_blocked
+    }
+
+    /// Returns the numbers of frames since the last call.
+    pub(crate) fn take_frame_counts(&mut self) -> FrameCounts {
+        let take = |stream: &mut FramedStream| FrameCounts {
+            sent: std::mem::take(&mut stream.writer.frame_count),
+            received: std::mem::take(&mut stream.reader.frame_count),
+        };
+        self.streams.iter_mut().map(take).sum()
     }
 
     /// Passes queued messages to QUIC, as far as the flow control windows allow.

@@ -21,6 +21,7 @@ use crate::addresses::{AddressDirectory, NodeAddress, Resolver};
 use crate::dialler::NodeConnector;
 use crate::endpoint::Endpoint;
 use crate::error::{LinkError, QuicError};
+use crate::frame_counts::FrameCounter;
 use crate::inbound::InboundQueue;
 use crate::link::{Link, LinkEvent, StreamKind};
 use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
@@ -41,6 +42,7 @@ pub struct NodeServer {
     resolver: Resolver,
     incarnation: u64,
     shard_addresses: Vec<SocketAddr>,
+    frame_counters: Vec<FrameCounter>,
 }
 
 impl NodeServer {
@@ -63,6 +65,7 @@ impl NodeServer {
             resolver: Resolver::start(addresses)?,
             incarnation,
             shard_addresses: Vec::new(),
+            frame_counters: Vec::new(),
         })
     }
 
@@ -78,6 +81,7 @@ impl NodeServer {
         let socket = Socket::bind(self.listen_address)?;
         self.listen_address.set_port(0);
         self.shard_addresses.push(socket.udp.local_addr()?);
+        self.frame_counters.push(socket.frames.clone());
         let endpoint = Endpoint::new(&self.identity, &socket, Some(self.incarnation))?;
         let (peers, resolver) =
             (self.peers.iter().copied().map(NodeConnector::new).collect(), self.resolver.clone());
@@ -97,6 +101,11 @@ impl NodeServer {
             };
             Ok(Box::new(ShardServer(RefCell::new(network))) as Box<dyn OutboundTransport>)
         })
+    }
+
+    /// Returns the frame counter of each shard that has been added.
+    pub fn frame_counters(&self) -> &[FrameCounter] {
+        &self.frame_counters
     }
 
     /// Returns the address that other members need in order to reach the shards.

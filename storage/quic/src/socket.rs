@@ -9,6 +9,7 @@ use quinn_proto::Transmit;
 use quinn_udp::{EcnCodepoint, RecvMeta, UdpSocketState};
 
 use crate::error::QuicError;
+use crate::frame_counts::FrameCounter;
 
 /// The most bytes that one system call sends or receives for one peer, however they are split into datagrams.
 pub(crate) const MAX_SYSCALL_BYTES: usize = 65_000;
@@ -24,6 +25,8 @@ const BIND_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct Socket {
     pub(crate) udp: UdpSocket,
     state: UdpSocketState,
+    /// Counts the frames of all connections on the socket.
+    pub(crate) frames: FrameCounter,
 }
 
 /// Datagrams queued for sending, and spare buffers for further ones.
@@ -80,7 +83,7 @@ impl Socket {
         let state = UdpSocketState::new((&udp).into())?;
         state.set_recv_buffer_size((&udp).into(), SOCKET_BUFFER_BYTES)?;
         state.set_send_buffer_size((&udp).into(), SOCKET_BUFFER_BYTES)?;
-        Ok(Self { udp, state })
+        Ok(Self { udp, state, frames: FrameCounter::default() })
     }
 
     /// Whether oversized datagrams are dropped rather than fragmented, which MTU discovery requires.

@@ -73,6 +73,8 @@ pub struct Identity {
     certificate: CertificateDer<'static>,
     key: PrivateKeyDer<'static>,
     allowlist: MemberAllowlist,
+    /// The versions of the connection protocol that the member offers.
+    protocols: &'static [&'static [u8]],
 }
 
 /// Creates a certificate authority and a certificate for each member, in a directory that must not contain any yet.
@@ -199,6 +201,7 @@ impl Identity {
             certificate,
             key: PemObject::from_pem_slice(next())?,
             allowlist: MemberAllowlist::default(),
+            protocols: &ALPN_PROTOCOLS,
         };
         identity.client_cert_verifier()?.verify_client_cert(&identity.certificate, &[], UnixTime::now())?;
         identity.tls_client_config()?;
@@ -220,6 +223,12 @@ impl Identity {
     /// Restricts this member to communicating with the members on an allowlist.
     pub fn with_allowlist(self, allowlist: MemberAllowlist) -> Self {
         Self { allowlist, ..self }
+    }
+
+    /// Makes this member offer only the oldest version of the connection protocol, as the previous release does. For
+    /// tests of upgrades.
+    pub fn with_oldest_protocol(self) -> Self {
+        Self { protocols: &ALPN_PROTOCOLS[ALPN_PROTOCOLS.len() - 1..], ..self }
     }
 
     /// Returns the member allowlist. Code that opens TCP connections must check the peer against this list itself.
@@ -263,7 +272,7 @@ impl Identity {
             .with_root_certificates(self.root_store()?)
             .with_client_auth_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificate_error)?;
-        config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+        config.alpn_protocols = self.protocols.iter().map(|name| name.to_vec()).collect();
         Ok(config)
     }
 
@@ -283,7 +292,7 @@ impl Identity {
             .with_client_cert_verifier(self.client_cert_verifier()?)
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificate_error)?;
-        config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+        config.alpn_protocols = self.protocols.iter().map(|name| name.to_vec()).collect();
         // Disable 0-RTT data, because it can be replayed, which would duplicate an append.
         config.max_early_data_size = 0;
         Ok(config)

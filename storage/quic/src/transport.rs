@@ -22,6 +22,7 @@ use redoubt_protocol::{Message, NodeId, SendPacing};
 use crate::addresses::{AddressDirectory, Resolver};
 use crate::endpoint::Endpoint;
 use crate::error::QuicError;
+use crate::frame_counts::FrameCounts;
 use crate::node_connections::Route;
 use crate::queues::Queues;
 use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
@@ -126,6 +127,11 @@ impl QuicTransport {
     /// Whether there is a connection to a node at the moment.
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.shared.queues.lock().routes.iter().any(|route| route.node == node && route.is_up)
+    }
+
+    /// The numbers of frames on all connections since the transport started.
+    pub fn frame_counts(&self) -> FrameCounts {
+        self.shared.socket.frames.get()
     }
 
     /// Closes all connections. Queued messages are dropped.

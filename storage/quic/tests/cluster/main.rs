@@ -15,6 +15,7 @@ mod nodes;
 mod sessions;
 mod shards;
 mod stale_metadata;
+mod start_messages;
 mod tails;
 mod traffic;
 mod wiped;

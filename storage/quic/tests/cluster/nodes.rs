@@ -6,14 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redoubt_client::{
-    MemoryMetadata, MetadataStore, NodeMessageReceiver, Transport, Volume, VolumeParameters, WriterOptions,
+    MemoryMetadata, MetadataStore, NodeMessageReceiver, Volume, VolumeParameters, WriterOptions,
 };
 use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{RunningShards, ShardsConfig};
 use redoubt_node::{ShardHandle, ShardOptions};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
 use redoubt_quic::{
-    AddressDirectory, Identity, MemberAllowlist, MemberName, NodeAddress, NodeServer, QuicTransport, tls,
+    AddressDirectory, FrameCounter, Identity, MemberAllowlist, MemberName, NodeAddress, NodeServer,
+    QuicTransport, tls,
 };
 
 /// The nodes' addresses, which a real cluster keeps in its metadata store.
@@ -47,6 +48,10 @@ pub struct TestNodes {
     /// nodes 2, 4 and 6.
     pub has_tail_segments: bool,
     pub segment_pages: u64,
+    /// The members that speak the connection protocol of the previous release, from their next start on.
+    pub old_members: Vec<MemberName>,
+    /// The frame counters of all shards that have been started.
+    pub frame_counters: Vec<FrameCounter>,
 }
 
 pub fn all_node_ids() -> Vec<NodeId> {
@@ -90,15 +95,18 @@ impl TestNodes {
             shard_count: 1,
             has_tail_segments: false,
             segment_pages: SEGMENT_PAGES,
+            old_members: Vec::new(),
+            frame_counters: Vec::new(),
         };
         all_node_ids().into_iter().for_each(|node| nodes.start_with_empty_disk(node));
         nodes
     }
 
     pub fn identity(&self, name: MemberName) -> Identity {
-        Identity::load(self.tls_directory.path(), name)
+        let identity = Identity::load(self.tls_directory.path(), name)
             .expect("it was issued")
-            .with_allowlist(self.allowlist.clone())
+            .with_allowlist(self.allowlist.clone());
+        if self.old_members.contains(&name) { identity.with_oldest_protocol() } else { identity }
     }
 
     /// Starts a node on an empty disk.
@@ -122,6 +130,7 @@ impl TestNodes {
         let connect = |shard| Ok(server.add_shard(shard).expect("a socket"));
         let shards =
             RunningShards::start(&self.storages[&node], &plan, connect, |_| {}).expect("the node starts");
+        self.frame_counters.extend_from_slice(server.frame_counters());
         self.addresses.set(node, server.into_address(shards.placement()));
         self.running_shards.insert(node, shards);
     }
@@ -142,7 +151,7 @@ impl TestNodes {
         self.running_shards[&node].handles()
     }
 
-    pub fn connect(&self) -> (NodeMessageReceiver, Arc<dyn Transport>) {
+    pub fn connect(&self) -> (NodeMessageReceiver, Arc<QuicTransport>) {
         let receiver = NodeMessageReceiver::new();
         let identity = self.identity(MemberName::Writer);
         let addresses = Arc::new(self.addresses.clone());
@@ -154,6 +163,15 @@ impl TestNodes {
     /// Creates a new volume.
     pub fn create_volume(&self) -> Volume {
         let (receiver, transport) = self.connect();
+        self.create_volume_over(transport, &receiver)
+    }
+
+    /// Creates a new volume over the connections that `connect` has returned.
+    pub fn create_volume_over(
+        &self,
+        transport: Arc<QuicTransport>,
+        receiver: &NodeMessageReceiver,
+    ) -> Volume {
         let zone = |node: NodeId| Zone::new(((node.get() - 1) / 2) as u8);
         let shape = VolumeParameters {
             has_tail_segments: self.has_tail_segments,
@@ -164,7 +182,7 @@ impl TestNodes {
             base_lsn: redoubt_page::Lsn::ZERO,
             nodes: all_node_ids().into_iter().map(|node| (node, zone(node))).collect(),
         };
-        Volume::create(&shape, WriterOptions::default(), Arc::clone(&self.metadata), transport, &receiver)
+        Volume::create(&shape, WriterOptions::default(), Arc::clone(&self.metadata), transport, receiver)
             .expect("a new volume")
     }
 
