@@ -108,6 +108,8 @@ pub struct FaultPlan {
     pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight.
     pub pipelines_write_batches: bool,
+    /// Whether messages travel in bundles.
+    pub bundles_messages: bool,
     /// The factor by which all links and disks are slowed down for the whole run. Timers are not slowed.
     pub slowdown_factor: u64,
     /// The number of copies, `n`. Each group starts on the first `n` nodes. If each node has its own host, the segments
@@ -171,6 +173,7 @@ impl FaultPlan {
             has_large_volume: false,
             offloads_page_work: false,
             pipelines_write_batches: false,
+            bundles_messages: false,
             slowdown_factor: 1,
             copy_count: CopyCount::Six,
         }
@@ -224,6 +227,7 @@ impl FaultPlan {
             has_large_volume: false,
             offloads_page_work: false,
             pipelines_write_batches: false,
+            bundles_messages: false,
             slowdown_factor: 1,
             copy_count: CopyCount::Six,
         }

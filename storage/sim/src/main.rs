@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use redoubt_sim::{EventCoverage, Fault, Options, REQUIRED_EVENTS, Script, Trace, find_unneeded_faults, run};
 
-const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--long-outages] [--large-volume] [--shared-log] [--shared-work] [--pipelined]";
+const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--long-outages] [--large-volume] [--shared-log] [--shared-work] [--pipelined] [--bundles]";
 
 enum SeedSelection {
     One(u64),
@@ -37,6 +37,7 @@ fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Result<(SeedS
             "--discards" => Some(&mut options.has_page_discards),
             "--shared-log" => Some(&mut options.nodes_share_one_log),
             "--pipelined" => Some(&mut options.pipelines_write_batches),
+            "--bundles" => Some(&mut options.bundles_messages),
             "--shared-work" => Some(&mut options.offloads_page_work),
             _ => None,
         };

@@ -49,6 +49,8 @@ pub struct Options {
     pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight, as they do across zones.
     pub pipelines_write_batches: bool,
+    /// Whether messages travel in bundles, as they do between members of the current release.
+    pub bundles_messages: bool,
     /// Whether the run ends by checking that idle protection groups stop receiving messages.
     pub checks_idle_groups: bool,
     /// The number of segments in each group. Scripts and tail segments require six.
@@ -156,6 +158,7 @@ fn fault_plan(seed: u64, options: &Options) -> FaultPlan {
         (plan.nodes_share_one_log, plan.has_small_logs, plan.has_tail_segments) = (true, false, false);
     }
     plan.pipelines_write_batches = options.pipelines_write_batches;
+    plan.bundles_messages = options.bundles_messages;
     plan.offloads_page_work = options.offloads_page_work;
     plan.copy_count = options.copies;
     plan

@@ -1,6 +1,7 @@
 //! The simulated world of one seed: hosts, compute processes, a network, virtual time and a single event queue.
 
 mod config;
+mod messages;
 
 pub use config::WorldConfig;
 
@@ -11,9 +12,9 @@ use std::rc::Rc;
 use redoubt_node::log::error::LogError;
 use redoubt_node::{ShardError, ShardOptions};
 use redoubt_page::{PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, Message, NodeId, SegmentId, SendPacing, SenderId, VolumeGeometry, VolumeId};
+use redoubt_protocol::{Address, Bundler, Message, NodeId, SegmentId, VolumeGeometry, VolumeId};
 
-use crate::compute::{ComputeProcess, MessageOutcome};
+use crate::compute::ComputeProcess;
 use crate::disk::{FlushBug, SimDisk};
 use crate::faults::{EventCoverage, Fault, FaultPlan};
 use crate::host::{ExitReason, Host};
@@ -23,7 +24,7 @@ use crate::metadata_store::StoreFaults;
 use crate::network::Network;
 use crate::party::Endpoint;
 use crate::rng::Rng;
-use crate::trace::{MessageSummary, Trace};
+use crate::trace::Trace;
 
 /// The number of storage nodes, two in each zone.
 pub(crate) const NODE_COUNT: u16 = 6;
@@ -33,11 +34,12 @@ pub(crate) const ZONE_COUNT: u16 = 3;
 /// An event in the simulation's queue.
 #[derive(Debug)]
 pub(crate) enum Event {
+    /// A frame arrives: one message, or those of a bundle.
     Deliver {
         from: Endpoint,
         to: Endpoint,
         sequence_number: u64,
-        message: Box<Message>,
+        messages: Vec<Message>,
     },
     /// A host's pending flushes complete, unless it has been killed in the meantime.
     FlushesCompleted {
@@ -104,6 +106,8 @@ pub struct World {
     pub(crate) geometry: VolumeGeometry,
     pub(crate) volume: VolumeId,
     pub(crate) network: Network,
+    /// The bundle that the current event is filling for each sender and receiver.
+    open_bundles: BTreeMap<(Endpoint, Endpoint), Bundler>,
     pub(crate) host_states: Vec<HostState>,
     pub(crate) computes: Vec<ComputeProcess>,
     pub(crate) metadata: Metadata,
@@ -176,6 +180,7 @@ impl World {
             geometry: VolumeGeometry::new(config.segment_pages).expect("segments have pages"),
             volume: VolumeId::new([7; 16]),
             network: Network::new(seed, &plan),
+            open_bundles: BTreeMap::new(),
             host_states,
             computes: Vec::new(),
             metadata: Metadata::new(
@@ -239,6 +244,7 @@ impl World {
 
     /// Handles events until the given time.
     pub(crate) fn run_until(&mut self, end_us: u64) {
+        self.send_open_bundles();
         while let Some(Reverse((at_us, number))) = self.event_queue.peek().copied() {
             if at_us > end_us {
                 break;
@@ -249,14 +255,15 @@ impl World {
             let event = self.events.remove(&number).expect("a queued event exists");
             self.poll_metadata_store();
             self.handle(event);
+            self.send_open_bundles();
         }
         self.now_us = end_us;
     }
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::Deliver { from, to, sequence_number, message } => {
-                self.deliver(from, to, sequence_number, *message)
+            Event::Deliver { from, to, sequence_number, messages } => {
+                self.deliver(from, to, sequence_number, messages)
             }
             Event::FlushesCompleted { host, boot_number } => self.finish_flushes(host, boot_number),
             Event::StartHost { host } => self.start_host(host),
@@ -424,154 +431,6 @@ impl World {
     pub(crate) fn host_of_node(&self, node: NodeId) -> usize {
         let found = self.host_states.iter().position(|p| p.host.nodes.contains(&node));
         found.expect("every node has a host")
-    }
-
-    // Messages.
-
-    /// Routes a message that one of a host's nodes has sent.
-    fn route_host_message(&mut self, host: usize, to: SenderId, message: Message) {
-        let is_damage = match &message {
-            Message::SealReport(report) => !report.is_undamaged,
-            Message::Rejected(refused) => refused.reason == redoubt_protocol::RejectReason::Damaged,
-            Message::Status(status) => !status.is_undamaged,
-            _ => false,
-        };
-        if is_damage {
-            let place = &self.host_states[host];
-            // A tail that trims while the writer records it as a substitute has to fetch the pages again.
-            let from = message.address();
-            let may_lack_pages = matches!(message, Message::Status(_))
-                && self.coverage.event_count("substitution recorded") > 0
-                && !self.metadata.memberships[from.pg.get() as usize].is_first_in_zone(from.segment);
-            let has_reason =
-                may_lack_pages || place.is_damaged || place.has_wrong_bit || !self.lost_pages.is_empty();
-            assert!(has_reason, "host {host} has a sound disk, and says {message:?}");
-            self.coverage.count_event("segment found damaged");
-        }
-        let to = Endpoint::from_sender_id(to);
-        match to {
-            Endpoint::StatusPoller(_) => self.on_segment_status(&message),
-            Endpoint::RecordChecker(_) => self.on_probe_response(host, &message),
-            Endpoint::Host(_) | Endpoint::Compute(_) => self.send(Endpoint::Host(host), to, message),
-        }
-    }
-
-    pub(crate) fn send(&mut self, from: Endpoint, to: Endpoint, message: Message) {
-        if let (Endpoint::Host(_), Message::TransferredPages(pages)) = (to, &message) {
-            self.coverage.add("page sent to a host", pages.images.len() as u64);
-        }
-        let (first, again) = self.network.choose_delivery_delays(&mut self.coverage);
-        if first.is_none() && self.trace.is_on() {
-            self.trace_minor_event(&from, format_args!("-> {to}: {} LOST", MessageSummary(&message)));
-        }
-        let queue_us = self.network.transfer_delay_us(from, to, &message, self.now_us);
-        for delay_us in [first, again].into_iter().flatten() {
-            let sequence_number = self.next_sequence_number();
-            let message = Box::new(message.clone());
-            self.schedule(queue_us + delay_us, Event::Deliver { from, to, sequence_number, message });
-        }
-    }
-
-    fn deliver(&mut self, from: Endpoint, to: Endpoint, number: u64, message: Message) {
-        if !self.network.can_deliver(from, to, &message, &mut self.coverage) {
-            return;
-        }
-        self.network.record_arrival(from, to, number, &mut self.coverage);
-        if self.trace.is_on() {
-            self.trace_minor_event(&to, format_args!("<- {from}: {}", MessageSummary(&message)));
-        }
-        match to {
-            Endpoint::Host(host) => {
-                if self.host_states[host].host.is_up() {
-                    if matches!(message, Message::GapFill(_)) && matches!(from, Endpoint::Host(_)) {
-                        self.coverage.count_event("gap filled by a peer");
-                    }
-                    if matches!(message, Message::TransferredPages(_)) {
-                        self.coverage.count_event("pages given in the place of records");
-                    }
-                    self.host_states[host].host.deliver(from.to_sender_id(), message);
-                    self.run_host(host);
-                }
-            }
-            Endpoint::Compute(epoch) => self.deliver_to_compute(epoch, &message),
-            Endpoint::StatusPoller(_) | Endpoint::RecordChecker(_) => {}
-        }
-    }
-
-    fn deliver_to_compute(&mut self, epoch: VolumeEpoch, message: &Message) {
-        let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
-        let before = self.computes[at].writer.as_ref().map(|w| w.vdl());
-        match self.computes[at].on_message(message, &mut self.ground_truth) {
-            MessageOutcome::Nothing => {}
-            MessageOutcome::VdlAdvanced(over_groups) => {
-                self.coverage.add("mini-transaction over several groups acknowledged", over_groups);
-                if let (true, Some(writer)) = (self.trace.is_on(), &self.computes[at].writer) {
-                    let (vdl, vcl) = (writer.vdl(), writer.vcl());
-                    self.trace_minor_event(
-                        &Endpoint::Compute(epoch),
-                        format_args!("VDL {before:?} -> {vdl}, VCL {vcl}"),
-                    );
-                }
-            }
-            MessageOutcome::Fenced => {
-                self.coverage.count_event("writer fenced");
-                self.trace_major_event(&Endpoint::Compute(epoch), format_args!("is fenced, and ends"));
-                self.computes[at].is_alive = false;
-            }
-            MessageOutcome::ReadVerified => self.coverage.count_event("page read and compared"),
-            MessageOutcome::ReadRejected(why) => self.coverage.count_event(why),
-        }
-        self.poll_compute(at);
-    }
-
-    /// Checks a compute process's progress and sends its outgoing messages.
-    pub(crate) fn poll_compute(&mut self, at: usize) {
-        let epoch = self.computes[at].epoch;
-        while let Some((to, message)) = self.computes[at].poll_recovery() {
-            if let Some(host) = self.host_of_segment(to) {
-                self.send(Endpoint::Compute(epoch), Endpoint::Host(host), message);
-            }
-        }
-        if self.computes[at].is_alive
-            && self.computes[at]
-                .check_recovery_progress(&mut self.ground_truth, self.config.slow_segment_buffer_bytes)
-        {
-            self.coverage.count_event("volume opened");
-            self.on_volume_opened(at);
-        }
-        self.send_writer_messages(epoch);
-    }
-
-    /// Sends a writer's pending messages, as far as its connections have capacity.
-    pub(crate) fn send_writer_messages(&mut self, epoch: VolumeEpoch) {
-        let now_us = self.now_us;
-        let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
-        let ComputeProcess { writer, send_windows, sends_to_quorum_first, has_ticked, .. } =
-            &mut self.computes[at];
-        let Some(writer) = writer else { return };
-        let pace = if *sends_to_quorum_first && !std::mem::take(has_ticked) {
-            SendPacing::FastestQuorum
-        } else {
-            SendPacing::All
-        };
-        let pace = if self.fault_plan.pipelines_write_batches { SendPacing::Pipelined(3) } else { pace };
-        let mut out = Vec::new();
-        for pg in (0..writer.group_count() as u32).map(PgId::new) {
-            let segments: Vec<SegmentId> = writer.segments(pg).map(|s| s.segment).collect();
-            for segment in segments {
-                let to = Address { pg, segment };
-                let room = send_windows.entry(to).or_default();
-                while writer.is_send_due(to, pace) && room.try_reserve(now_us) {
-                    let Some(message) = writer.poll_send(to) else { break };
-                    out.push((to, message));
-                }
-            }
-        }
-        for (to, message) in out {
-            if let Some(host) = self.host_of_segment(to) {
-                self.send(Endpoint::Compute(epoch), Endpoint::Host(host), message);
-            }
-        }
     }
 
     /// Returns the host of a segment that has been in any published membership.

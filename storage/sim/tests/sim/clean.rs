@@ -14,6 +14,7 @@ fn a_few_seeds_of_each_simulation_kind_pass() {
             Options { has_tail_segments: true, ..Options::default() },
             Options { has_page_discards: true, has_cold_pages: seed == 0, ..Options::default() },
             Options { pipelines_write_batches: true, ..Options::default() },
+            Options { bundles_messages: true, ..Options::default() },
             Options { copies: CopyCount::One, ..Options::default() },
             Options { copies: CopyCount::Three, ..Options::default() },
             Options {
@@ -70,6 +71,26 @@ fn pipelined_batches_lose_no_data() {
             None,
             "seed {seed}"
         );
+    }
+}
+
+#[test]
+fn bundled_messages_lose_no_data() {
+    let mut total = EventCoverage::default();
+    let scripts =
+        [Script::SealedWhileDiskIsSlow, Script::ThreeVsThreeNetworkSplit, Script::NodeWipedWhileTwoLag];
+    let scripted = scripts.into_iter().flat_map(|script| (0..4).map(move |seed| (seed, Some(script))));
+    for (seed, script) in (0..60).map(|seed| (seed, None)).chain(scripted) {
+        let options =
+            Options { bundles_messages: true, has_tail_segments: seed >= 40, script, ..Options::default() };
+        let outcome = run(seed, &options, Trace::Off);
+        assert_eq!(outcome.failure, None, "seed {seed}, {options:?}");
+        total.merge(&outcome.coverage);
+    }
+    for event in
+        ["bundle of seals sent", "bundle of seal reports sent", "bundle of histories sent", "bundle lost"]
+    {
+        assert!(total.event_count(event) > 0, "{event}");
     }
 }
 
