@@ -38,7 +38,7 @@ select * from p where round(n) = 10;
 select * from p order by round(n);
 -- Constraints.
 create table parent (n numeric);
-create table child (check (trunc(n) < 10.0)) inherits (parent);
+create table child (check (trunc(n) < 10)) inherits (parent);
 insert into child values (9.9);
 select plan_has('select * from parent where trunc(n) = 10', 'child');
 select * from parent where round(n) = 10;

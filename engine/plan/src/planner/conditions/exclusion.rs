@@ -105,7 +105,8 @@ impl LevelPlanner<'_, '_> {
             let mut parts = Vec::new();
             split_conjuncts(stored_expr_for_range(&constraint.expr, range, self.builder.ctx)?, &mut parts);
             parts.retain(|part| is_still_true_for_stored_rows(self.builder, part));
-            for part in parts {
+            for mut part in parts {
+                fold_constant_operands(self.builder, &mut part)?;
                 let expr = expand_array_ops(self.builder, &part)?;
                 if self.is_refuted_by_hash_bound(&expr, &wanted)? {
                     return Ok(true);
@@ -246,6 +247,26 @@ impl LevelPlanner<'_, '_> {
             }
         }
     }
+}
+
+/// Folds the calls in a constraint that read no column, such as the cast in `n < 10` on `numeric`. A call that fails is
+/// left as it is. Folding the whole constraint would also rewrite the NOT of a default partition's.
+fn fold_constant_operands(builder: &Builder<'_>, constraint: &mut Expr) -> PgResult<()> {
+    let mut result = Ok(());
+    visit::rewrite(constraint, 0, &mut |node, _| {
+        let is_constant = matches!(node, Expr::Call(_) | Expr::ArrayCoerce { .. })
+            && !visit::any_node(node, &mut |inner, _| matches!(inner, Expr::Var(_)));
+        if is_constant && result.is_ok() {
+            let mut folded = node.clone();
+            result = propagate_transient_error(builder.fold(&mut folded)).map(|outcome| {
+                if outcome.is_ok() {
+                    *node = folded;
+                }
+            });
+        }
+        !is_constant
+    });
+    result
 }
 
 /// Whether a constraint is certain to still be true for the stored rows that once passed it. For example,
