@@ -176,8 +176,7 @@ fn the_window_of_a_branch_moves_on_and_its_backups_have_only_its_own_pages() {
     server.psql("VACUUM (FREEZE, ANALYZE) wide");
     branch(dir, &["create", "b"]);
     set_and_reload(&server, "redoubt.archive_retention", "6s");
-    let own_bytes = || list(dir)[0]["own_bytes"].as_u64().expect("a size");
-    let (first, small_bytes) = (change_wide(&server, "UPDATE wide SET m = 1 WHERE n < 500"), own_bytes());
+    let first = change_wide(&server, "UPDATE wide SET m = 1 WHERE n < 500");
     assert_digests(&server, std::slice::from_ref(&first));
     let first_backup = archive_objects(&history_folder(dir), "bases").remove(0);
     wait_until("the first backup expires", || {
@@ -188,7 +187,12 @@ fn the_window_of_a_branch_moves_on_and_its_backups_have_only_its_own_pages() {
     assert_refused(digest_at(&server, &first.0), OUTSIDE_WINDOW);
     assert_digests(&server, &[change_wide(&server, "DELETE FROM wide WHERE n = 9000")]);
     assert!((1 << 20..12 << 20).contains(&image_bytes(dir)), "{}", image_bytes(dir));
-    assert!(own_bytes() > small_bytes);
+    // The size of a running branch varies, so it is measured after the stop.
+    assert_eq!(server.stop(), Some(0));
+    let own_bytes = || list(dir)[0]["own_bytes"].as_u64().expect("a size");
+    let (with_backups, backup_bytes) = (own_bytes(), image_bytes(dir));
+    fs::remove_dir_all(history_folder(dir).join("images")).expect("removed");
+    assert!(with_backups - own_bytes() >= backup_bytes);
 }
 
 #[test]
