@@ -115,7 +115,7 @@ pub enum ArchiveRequest {
     Point(String),
     /// Take a base backup, or finish the one in progress.
     Base,
-    /// Like a request for a base backup, but the backup must be full, not incremental.
+    /// Take a full base backup that reads every page after this request.
     FullBase,
     /// An operator's request to make this cluster the owner of the archive folder, even if a copy of the cluster also
     /// claims it.
@@ -172,7 +172,19 @@ pub struct ArchiverProgress {
     busy_since: Option<Instant>,
 }
 
-type PendingRequest = (ArchiveRequest, Sender<Result<Lsn>>);
+struct PendingRequest {
+    request: ArchiveRequest,
+    response: Sender<Result<Lsn>>,
+    stage: RequestStage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RequestStage {
+    New,
+    /// The request is for a full base backup, and one that began earlier is still running.
+    BehindEarlierBackup,
+    Begun,
+}
 
 enum ArchiverMessage {
     /// Wakes the thread because many records have accumulated.
@@ -239,8 +251,9 @@ impl Archiver {
 
     /// Submits a request and returns the channel for its response. No response arrives if the archiver has stopped.
     pub fn submit(&self, request: ArchiveRequest) -> Receiver<Result<Lsn>> {
-        let (answer, answered) = mpsc::channel();
-        let _stopped = self.messages.send(ArchiverMessage::Request((request, answer)));
+        let (response, answered) = mpsc::channel();
+        let pending = PendingRequest { request, response, stage: RequestStage::New };
+        let _stopped = self.messages.send(ArchiverMessage::Request(pending));
         answered
     }
 
@@ -344,9 +357,8 @@ impl Worker {
             if let Err(error) = turn {
                 self.record_failure(&error, &mut logged);
                 let is_patient = self.is_backup_running.get() && worked.elapsed() < BASE_BACKUP_RETRY_TIMEOUT;
-                let failed =
-                    requests.extract_if(.., |(request, _)| !(is_patient && request.is_base_backup()));
-                failed.for_each(|(_, answer)| drop(answer.send(Err(error.clone()))));
+                let failed = requests.extract_if(.., |one| !(is_patient && one.request.is_base_backup()));
+                failed.for_each(|one| drop(one.response.send(Err(error.clone()))));
                 continue;
             }
             worked = Instant::now();

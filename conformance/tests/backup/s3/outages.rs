@@ -86,13 +86,16 @@ pub(super) fn check_base_backup_resumes(store: &S3Server) {
     wait_until("it is done", || count_backup_entries(&url, "windows") == 1);
     assert_eq!(server.psql(ROW_COUNT_QUERY), "3000");
     throttle_part("-1-0 ");
+    let back_up = || run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("it outlasts that");
     std::thread::scope(|scope| {
-        scope.spawn(|| {
-            run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("it outlasts that")
-        });
+        scope.spawn(back_up);
         resumes_at(1);
+        // The running backup has read its first part already, so this request gets a backup of its own.
+        scope.spawn(back_up);
+        wait_until("it waits", || Server::read_log(&home.0).contains("will follow the one in progress"));
         link(ProxyMode::Healthy);
     });
+    assert!(Server::read_log(&home.0).matches("a base backup is done").count() >= 3);
     verify_archive(&url).expect("a sound archive");
     let first = list_backups(&url)["windows"][0]["from"]["lsn"].clone();
     assert_eq!(query_restored(&url, &["--lsn", first.as_str().expect("an LSN")], ROW_COUNT_QUERY), "3000");

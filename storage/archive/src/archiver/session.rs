@@ -3,6 +3,7 @@
 
 mod branch;
 mod expiry;
+mod requests;
 mod scrub;
 
 use std::collections::BTreeSet;
@@ -13,7 +14,7 @@ use redoubt_crypto::KeyId;
 use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::ClockStamp;
 
-use super::{ArchiveRequest, HEARTBEAT_INTERVAL, POLL_INTERVAL, PendingRequest, StopReason, Worker};
+use super::{HEARTBEAT_INTERVAL, POLL_INTERVAL, PendingRequest, StopReason, Worker};
 use crate::ArchivedConfigFiles;
 use crate::base_backup::{PAGES_PER_BACKUP_PART, RunningBackup};
 use crate::error::{ArchiveError, Result};
@@ -167,13 +168,7 @@ impl<'a> ArchiveSession<'a> {
         {
             self.run_maintenance(&limits)?;
         }
-        if self.restore_window_start.is_none()
-            || requests.iter().any(|(request, _)| matches!(request, ArchiveRequest::FullBase))
-        {
-            self.begin_full_backup()?;
-        } else if requests.iter().any(|(request, _)| request.is_base_backup()) {
-            self.begin_base_backup(&limits)?;
-        }
+        self.begin_needed_backup(requests, &limits)?;
         self.worker.is_backup_running.set(self.backup.is_some());
         self.copy_next_backup_part(&limits)?;
         if self.restore_window_start.is_some() {
@@ -225,32 +220,6 @@ impl<'a> ArchiveSession<'a> {
         let heartbeat =
             Heartbeat { lsn: self.archived_end.lsn.get(), time_us: self.archived_end.time.0, is_last };
         self.folder.update_owner(|owner| owner.heartbeat = heartbeat)
-    }
-
-    /// Responds to the pending requests that can be completed. No response is sent until the archive has a base backup
-    /// to restore from.
-    fn complete_requests(&mut self, requests: &mut Vec<PendingRequest>) -> Result<()> {
-        let is_copying = self.backup.is_some();
-        let is_due = |(request, _): &PendingRequest| !(is_copying && request.is_base_backup());
-        if self.restore_window_start.is_some() && requests.iter().any(is_due) {
-            self.worker.follower.wait_until_all_durable()?;
-            self.flush()?;
-            self.publish_status();
-        }
-        while let (Some(at), Some(_)) = (requests.iter().position(is_due), self.restore_window_start) {
-            if let ArchiveRequest::Point(point) = &requests[at].0 {
-                self.folder.put(self.new_object_name(ObjectKind::RestorePoint), point.as_bytes())?;
-                tracing::info!("restore point \"{point}\" created at {}", PgLsn(self.archived_end.lsn));
-            }
-            if matches!(requests[at].0, ArchiveRequest::Claim) {
-                self.folder.update_owner(|owner| owner.record.folder_switch_reason = None)?;
-            }
-            if matches!(requests[at].0, ArchiveRequest::Renew) {
-                self.rearchive_files_and_pages()?;
-            }
-            let _cancelled = requests.remove(at).1.send(Ok(self.archived_end.lsn));
-        }
-        Ok(())
     }
 
     fn publish_status(&self) {
