@@ -26,8 +26,10 @@ const FILE_CACHE_FOLDER: &str = "file_cache";
 /// The metadata key that stores the random token of the last writer that saved a file cache index. The token lets a
 /// restarted writer tell whether its saved index belongs to this volume or to a copy of it.
 const LAST_WRITER_TOKEN_KEY: &str = "file-cache";
-/// The cap on the file cache's default size. Its index takes 60 to 90 bytes of memory per page.
-const MAX_DEFAULT_BYTES: u64 = 16 << 30;
+/// The most memory that the index takes for one block, which holds up to four pages of 60 to 90 bytes each there.
+const MAX_INDEX_BYTES_PER_BLOCK: u64 = 4 * 90;
+/// By default, the index takes at most `redoubt.memory_limit` divided by this.
+const INDEX_MEMORY_DIVISOR: u64 = 8;
 /// A file cache up to this size is assumed to fit in memory.
 const MAX_CACHE_BYTES_ASSUMED_IN_RAM: u64 = 64 << 20;
 /// The interval between saves of the file cache's index starts at one second, and grows by a second for each this many
@@ -81,10 +83,15 @@ pub(super) fn start(
     {
         let _tried_at_the_next_start = fs::remove_file(entry.path());
     }
-    let capacity_bytes = capacity_bytes(size_kb.try_into().ok(), directory, &paths)?;
+    let memory_limit_bytes =
+        u64::try_from(settings.int(Parameter::MemoryLimit) << 10).ok().filter(|bytes| *bytes > 0);
+    let capacity_bytes = match u64::try_from(size_kb) {
+        Ok(size_kb) => size_kb << 10,
+        Err(_) => default_capacity_bytes(usable_disk_bytes(directory, &paths)?, memory_limit_bytes),
+    };
     redoubt_archive::CachedBaseImage::set_cache_limit(capacity_bytes);
-    if let Ok(limit_kb @ 1..) = u64::try_from(settings.int(Parameter::MemoryLimit)) {
-        redoubt_archive::CachedBaseImage::set_process_memory_limit(limit_kb << 10);
+    if let Some(bytes) = memory_limit_bytes {
+        redoubt_archive::CachedBaseImage::set_process_memory_limit(bytes);
     }
     let capacity_blocks = capacity_bytes as usize / CacheFiles::BLOCK_BYTES.iter().sum::<usize>();
     if size_kb == 0 {
@@ -124,11 +131,18 @@ pub(super) fn start(
     Ok(Some(IndexSaverHandle { capacity_blocks, stop }))
 }
 
-fn capacity_bytes(size_kb: Option<u64>, directory: &Path, own: &[PathBuf]) -> io::Result<u64> {
+/// Returns the disk's free space, together with the space that the cache's `own` files already take.
+fn usable_disk_bytes(directory: &Path, own: &[PathBuf]) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(directory)?;
     let own_bytes: u64 = own.iter().flat_map(fs::metadata).map(|file| file.blocks() * 512).sum();
-    let tenth = disk.f_bavail.saturating_mul(disk.f_frsize) / 10 + own_bytes / 10;
-    Ok(size_kb.map_or(tenth.min(MAX_DEFAULT_BYTES), |size_kb| size_kb * 1024))
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(own_bytes))
+}
+
+/// Returns a tenth of the disk space, or less if the index of such a cache could take too much memory.
+fn default_capacity_bytes(disk_bytes: u64, memory_limit_bytes: Option<u64>) -> u64 {
+    let block_bytes = CacheFiles::BLOCK_BYTES.iter().sum::<usize>() as u64;
+    let indexed_bytes = |limit: u64| limit / INDEX_MEMORY_DIVISOR / MAX_INDEX_BYTES_PER_BLOCK * block_bytes;
+    memory_limit_bytes.map_or(u64::MAX, indexed_bytes).min(disk_bytes / 10)
 }
 
 fn on_disk_block_sizes() -> [u64; 2] {
@@ -281,4 +295,19 @@ impl IndexSaver {
 fn save_file_cache_token(log: &LogFollower, token: u64) -> Result<u64, redoubt_client::MetadataError> {
     let revision = log.metadata().read(LAST_WRITER_TOKEN_KEY)?.map(|stored| stored.revision);
     log.metadata().compare_and_set(LAST_WRITER_TOKEN_KEY, revision, token.to_string().as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_size_follows_the_disk_and_the_memory() {
+        for (disk_gb, memory_gb, expected_gb) in
+            [(100, Some(16), 10), (4000, Some(1), 3), (4000, Some(100), 319), (4000, None, 400)]
+        {
+            let bytes = default_capacity_bytes(disk_gb << 30, memory_gb.map(|gb: u64| gb << 30));
+            assert_eq!(bytes >> 30, expected_gb, "{disk_gb} {memory_gb:?}");
+        }
+    }
 }
