@@ -201,6 +201,8 @@ impl Datum {
         match (self, value) {
             (Datum::Text(old), Datum::Text(new)) if Arc::ptr_eq(old, new) => {}
             (Datum::Text(old), Datum::Text(new)) => *old = new.clone(),
+            (Datum::JsonPath(old), Datum::JsonPath(new)) if Arc::ptr_eq(old, new) => {}
+            (Datum::Null, Datum::Null) => {}
             (old, new) => old.set(new.clone()),
         }
     }

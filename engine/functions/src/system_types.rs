@@ -13,10 +13,10 @@ pub(crate) static UUID_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_uuid(text).map(Datum::Uuid).ok_or_else(|| invalid_syntax_error("uuid", text)),
     output: |datum, _, out| {
         let UuidArg(bytes) = UuidArg::from_datum(datum)?;
-        const HEX_PAIR_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
-        let mut text = [b'-'; 36];
-        for (&at, byte) in HEX_PAIR_OFFSETS.iter().zip(&bytes) {
-            text[at..at + 2].copy_from_slice(&crate::bytea::encoding::hex_pair(*byte));
+        let (mut digits, mut text) = ([0; 32], [b'-'; 36]);
+        faster_hex::hex_encode(&bytes, &mut digits).expect("there is room for two digits per byte");
+        for (hyphens, group) in [0..8, 8..12, 12..16, 16..20, 20..32].into_iter().enumerate() {
+            text[hyphens..][group.clone()].copy_from_slice(&digits[group]);
         }
         out.extend_from_slice(&text);
         Ok(())

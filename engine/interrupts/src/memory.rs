@@ -18,6 +18,7 @@ mod headroom;
 mod huge_pages;
 mod interner;
 mod mappings;
+mod shared_text;
 
 pub use account::{Account, AccountOwner, AccountUsage};
 pub use budget::{out_of_memory, set_limit, set_wait_hook};
@@ -25,6 +26,7 @@ pub use headroom::{mark_reservation_idle, set_machine_limit};
 pub use huge_pages::{enable_huge_pages, request_huge_pages_for_thread};
 pub use interner::Interner;
 pub use mappings::{can_map_call_stack, can_map_stack, set_address_space_limits};
+pub use shared_text::concat_shared;
 
 use allocator::AllocationCounters;
 use redoubt_error::PgResult;

@@ -109,12 +109,13 @@ impl LineFields {
         let bytes = field.as_bytes();
         let mut out = Vec::with_capacity(bytes.len());
         let mut at = 0;
-        while let Some(&byte) = bytes.get(at) {
-            at += 1;
-            if byte != b'\\' {
-                out.push(byte);
-                continue;
-            }
+        loop {
+            let Some(plain_bytes) = memchr::memchr(b'\\', &bytes[at..]) else {
+                out.extend_from_slice(&bytes[at..]);
+                break;
+            };
+            out.extend_from_slice(&bytes[at..][..plain_bytes]);
+            at += plain_bytes + 1;
             // A backslash at the very end is taken literally.
             let Some(&escaped) = bytes.get(at) else {
                 out.push(b'\\');

@@ -3,7 +3,6 @@
 use crate::bytea::unescape;
 use redoubt_error::{PgError, PgResult, code};
 
-const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 const BASE64_ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Characters in a line of base 64 (RFC 2045).
@@ -53,23 +52,7 @@ pub(crate) fn decode(text: &str, encoding: &str) -> PgResult<Vec<u8>> {
 pub(crate) fn hex_encode(bytes: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
     out.resize(start + bytes.len() * 2, 0);
-    for (pair, byte) in out[start..].as_chunks_mut().0.iter_mut().zip(bytes) {
-        *pair = hex_pair(*byte);
-    }
-}
-
-/// Returns the two hexadecimal digits of a byte.
-#[inline]
-pub(crate) fn hex_pair(byte: u8) -> [u8; 2] {
-    static HEX_PAIRS: [[u8; 2]; 256] = {
-        let (mut pairs, mut at) = ([[0; 2]; 256], 0);
-        while at < 256 {
-            pairs[at] = [HEX_DIGITS[at >> 4], HEX_DIGITS[at & 15]];
-            at += 1;
-        }
-        pairs
-    };
-    HEX_PAIRS[usize::from(byte)]
+    faster_hex::hex_encode(bytes, &mut out[start..]).expect("there is room for two digits per byte");
 }
 
 /// Decodes pairs of hexadecimal digits. Whitespace between pairs is skipped.
@@ -79,7 +62,12 @@ pub(crate) fn hex_decode(text: &str) -> PgResult<Vec<u8>> {
             .map(|digit| digit as u8)
             .ok_or_else(|| invalid_parameter_error(format!("invalid hexadecimal digit: \"{c}\"")))
     };
-    let mut out = Vec::with_capacity(text.len() / 2);
+    let mut out = vec![0; text.len() / 2];
+    if faster_hex::hex_decode(text.as_bytes(), &mut out).is_ok() {
+        return Ok(out);
+    }
+    // The text has whitespace, or an error that must be named.
+    out.clear();
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
         if matches!(c, ' ' | '\n' | '\t' | '\r') {
@@ -169,6 +157,28 @@ fn escape(bytes: &[u8], out: &mut Vec<u8>) {
                 out.extend([b'\\', b'0' + (byte >> 6), b'0' + ((byte >> 3) & 7), b'0' + (byte & 7)])
             }
             _ => out.push(byte),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hexadecimal_text_decodes_as_in_postgresql() {
+        let long = "0aFf".repeat(40);
+        let decoded = |text: &str| hex_decode(text).map_err(|error| error.message().to_owned());
+        for (text, expected) in [
+            ("", Ok(vec![])),
+            (&long, Ok([0x0a, 0xff].repeat(40))),
+            (&format!("{long} \n{long}"), Ok([0x0a, 0xff].repeat(80))),
+            (&format!("{long}0"), Err("invalid hexadecimal data: odd number of digits")),
+            (&format!("{long}ä"), Err("invalid hexadecimal digit: \"ä\"")),
+            ("0x12", Err("invalid hexadecimal digit: \"x\"")),
+            ("1 2 ", Err("invalid hexadecimal digit: \" \"")),
+        ] {
+            assert_eq!(decoded(text), expected.map_err(str::to_owned), "{text}");
         }
     }
 }

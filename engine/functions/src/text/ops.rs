@@ -94,10 +94,7 @@ fn octet_length(text: &str) -> i32 {
 /// Concatenates two strings (the operator `||`).
 fn concat(a: &str, b: &str) -> PgResult<Arc<str>> {
     crate::limits::reserve_for_string(a.len() + b.len() + 4)?;
-    let mut joined = String::with_capacity(a.len() + b.len());
-    joined.push_str(a);
-    joined.push_str(b);
-    Ok(joined.into())
+    Ok(redoubt_interrupts::memory::concat_shared(a, b))
 }
 
 /// Returns the byte offset of the character at this index, or the text's length if there is no such character.
