@@ -20,8 +20,12 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
     if !is_whole_page && !matches!(message, Message::RangeReply(_) | Message::GapFill(_)) {
         return false;
     }
-    let plain = message.to_bytes();
-    let packed = (plain.len() <= MAX_COMPRESSIBLE_BYTES).then(|| lz4_flex::block::compress(&plain));
+    compress_frame(&message.to_bytes(), out)
+}
+
+/// Appends the compressed form of a frame, unless that is too long or saves too little.
+pub(crate) fn compress_frame(plain: &[u8], out: &mut Vec<u8>) -> bool {
+    let packed = (plain.len() <= MAX_COMPRESSIBLE_BYTES).then(|| lz4_flex::block::compress(plain));
     let Some(packed) = packed.filter(|packed| COMPRESSED_HEADER_BYTES + packed.len() < plain.len() / 8 * 7)
     else {
         return false;

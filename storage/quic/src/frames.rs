@@ -108,8 +108,8 @@ impl FrameReader {
             let body_bytes = begun.first_chunk().map(body_length).transpose()?;
             let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.partial_frame.len();
             if missing == 0 {
-                let frame = decompress(std::mem::take(&mut self.partial_frame))?;
-                self.decode(&SharedBytes::from(frame), messages)?;
+                let frame = std::mem::take(&mut self.partial_frame);
+                self.decode(frame, messages)?;
             } else if bytes.is_empty() {
                 return Ok(());
             } else {
@@ -121,12 +121,13 @@ impl FrameReader {
         }
     }
 
-    fn decode(&mut self, frame: &SharedBytes, messages: &mut Vec<Message>) -> Result<(), LinkError> {
+    fn decode(&mut self, frame: Vec<u8>, messages: &mut Vec<Message>) -> Result<(), LinkError> {
         self.frame_count += 1;
-        if self.accepts_bundles && is_bundle(frame) {
-            decode_frame(frame, messages)?;
+        // A compressed bundle is refused, because a few bytes could become thousands of messages.
+        if self.accepts_bundles && is_bundle(&frame) {
+            decode_frame(&frame.into(), messages)?;
         } else {
-            messages.push(decompress_append(Message::decode(frame)?)?);
+            messages.push(decompress_append(Message::decode(&decompress(frame)?.into())?)?);
         }
         Ok(())
     }
@@ -198,6 +199,19 @@ mod tests {
         reader.push(&bytes, &mut received).expect("good");
         assert_eq!((reader.frame_count, received), (5, sent));
         assert!(FrameReader::default().push(&bytes, &mut Vec::new()).is_err());
+    }
+
+    #[test]
+    fn a_compressed_bundle_is_refused() {
+        let (mut writer, mut compressed) =
+            (FrameWriter { uses_bundles: true, ..FrameWriter::default() }, Vec::new());
+        (0..100).for_each(|_| writer.push(&sample_messages()[0]));
+        assert!(crate::compression::compress_frame(
+            &writer.chunks().make_contiguous().concat(),
+            &mut compressed
+        ));
+        let mut reader = FrameReader { accepts_bundles: true, ..FrameReader::default() };
+        assert!(reader.push(&compressed, &mut Vec::new()).is_err());
     }
 
     #[test]
