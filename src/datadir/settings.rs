@@ -157,7 +157,7 @@ pub(crate) fn page_cache_bytes(buffer_bytes: u64) -> u64 {
 
 /// Returns the machine's memory, or the limit of the container's or this process's cgroup if that is lower. Returns 0
 /// if the system does not report it.
-fn available_memory_bytes() -> u64 {
+pub(crate) fn available_memory_bytes() -> u64 {
     let (Ok(mut system), Ok(pid)) = (System::new(), sysinfo::get_current_pid()) else { return 0 };
     system.refresh_memory();
     system.refresh_processes_specifics(

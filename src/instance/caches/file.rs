@@ -6,7 +6,7 @@
 
 use super::saved_index::SavedIndex;
 use super::{CacheContext, ChangedPages, WriterCacheInfoSource};
-use crate::datadir::settings::page_cache_bytes;
+use crate::datadir::settings::{available_memory_bytes, page_cache_bytes};
 use crate::error::Result;
 use redoubt_buffer::{BufferPool, CacheFiles};
 use redoubt_client::{LogFollower, Volume};
@@ -26,9 +26,10 @@ const FILE_CACHE_FOLDER: &str = "file_cache";
 /// The metadata key that stores the random token of the last writer that saved a file cache index. The token lets a
 /// restarted writer tell whether its saved index belongs to this volume or to a copy of it.
 const LAST_WRITER_TOKEN_KEY: &str = "file-cache";
-/// The most memory that the index takes for one block, which holds up to four pages of 60 to 90 bytes each there.
-const MAX_INDEX_BYTES_PER_BLOCK: u64 = 4 * 90;
-/// By default, the index takes at most `redoubt.memory_limit` divided by this.
+/// The most memory that the index takes for one block of up to four pages. A page takes 60 to 90 bytes, and up to 70
+/// more while the index is saved.
+const MAX_INDEX_BYTES_PER_BLOCK: u64 = 4 * 160;
+/// By default, the index takes at most `redoubt.memory_limit`, or else the machine's memory, divided by this.
 const INDEX_MEMORY_DIVISOR: u64 = 8;
 /// A file cache up to this size is assumed to fit in memory.
 const MAX_CACHE_BYTES_ASSUMED_IN_RAM: u64 = 64 << 20;
@@ -87,7 +88,10 @@ pub(super) fn start(
         u64::try_from(settings.int(Parameter::MemoryLimit) << 10).ok().filter(|bytes| *bytes > 0);
     let capacity_bytes = match u64::try_from(size_kb) {
         Ok(size_kb) => size_kb << 10,
-        Err(_) => default_capacity_bytes(usable_disk_bytes(directory, &paths)?, memory_limit_bytes),
+        Err(_) => default_capacity_bytes(
+            usable_disk_bytes(directory, &paths)?,
+            memory_limit_bytes.unwrap_or_else(available_memory_bytes),
+        ),
     };
     redoubt_archive::CachedBaseImage::set_cache_limit(capacity_bytes);
     if let Some(bytes) = memory_limit_bytes {
@@ -139,10 +143,9 @@ fn usable_disk_bytes(directory: &Path, own: &[PathBuf]) -> io::Result<u64> {
 }
 
 /// Returns a tenth of the disk space, or less if the index of such a cache could take too much memory.
-fn default_capacity_bytes(disk_bytes: u64, memory_limit_bytes: Option<u64>) -> u64 {
+fn default_capacity_bytes(disk_bytes: u64, memory_bytes: u64) -> u64 {
     let block_bytes = CacheFiles::BLOCK_BYTES.iter().sum::<usize>() as u64;
-    let indexed_bytes = |limit: u64| limit / INDEX_MEMORY_DIVISOR / MAX_INDEX_BYTES_PER_BLOCK * block_bytes;
-    memory_limit_bytes.map_or(u64::MAX, indexed_bytes).min(disk_bytes / 10)
+    (memory_bytes / INDEX_MEMORY_DIVISOR / MAX_INDEX_BYTES_PER_BLOCK * block_bytes).min(disk_bytes / 10)
 }
 
 fn on_disk_block_sizes() -> [u64; 2] {
@@ -303,11 +306,8 @@ mod tests {
 
     #[test]
     fn the_default_size_follows_the_disk_and_the_memory() {
-        for (disk_gb, memory_gb, expected_gb) in
-            [(100, Some(16), 10), (4000, Some(1), 3), (4000, Some(100), 319), (4000, None, 400)]
-        {
-            let bytes = default_capacity_bytes(disk_gb << 30, memory_gb.map(|gb: u64| gb << 30));
-            assert_eq!(bytes >> 30, expected_gb, "{disk_gb} {memory_gb:?}");
+        for (disk_gb, memory_gb, expected_gb) in [(100, 16, 10), (4000, 2, 3), (4000, 101, 181)] {
+            assert_eq!(default_capacity_bytes(disk_gb << 30, memory_gb << 30) >> 30, expected_gb);
         }
     }
 }
