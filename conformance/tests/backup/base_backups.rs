@@ -64,9 +64,7 @@ fn an_incremental_backup_reads_only_the_pages_that_have_changed() {
     parent.psql(
         "CREATE TABLE u (n int); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
     );
-    for _the_first_may_have_been_under_way in 0..2 {
-        run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
-    }
+    run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     // Use a clone, because its pages can be made unreadable.
     let (child, settings) = (crate::create_clone(&home.0, &[]), ["autovacuum=off", "redoubt.prewarm=off"]);
     let server = start(&child.0, &settings);

@@ -16,15 +16,17 @@ impl ArchiveSession<'_> {
         limits: &ArchiveLimits,
     ) -> Result<()> {
         let wants_full = |one: &PendingRequest| matches!(one.request, ArchiveRequest::FullBase);
-        let was_full_running =
-            self.backup.as_ref().is_some_and(|copying| copying.name.parent_backup.is_none());
+        let has_full_begun = self
+            .backup
+            .as_ref()
+            .is_some_and(|copying| copying.name.parent_backup.is_none() && copying.name.part > 0);
         if self.restore_window_start.is_none() || requests.iter().any(wants_full) {
             self.begin_full_backup()?;
         } else if requests.iter().any(|one| one.request.is_base_backup()) {
             self.begin_base_backup(limits)?;
         }
         for one in requests {
-            if !(was_full_running && wants_full(one)) {
+            if !(has_full_begun && wants_full(one)) {
                 one.stage = RequestStage::Begun;
             } else if one.stage == RequestStage::New {
                 tracing::info!("the requested full base backup will follow the one in progress");
