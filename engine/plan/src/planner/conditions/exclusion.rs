@@ -21,7 +21,6 @@ use redoubt_catalog::RelKind;
 use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::collation::nests_bpchar_or_oidvector_domain;
 use redoubt_functions::{Datum, interrupts};
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::rc::Rc;
 
@@ -342,12 +341,7 @@ fn expand_array_ops(builder: &Builder<'_>, expr: &Expr) -> PgResult<Expr> {
 
 fn expand_array_elements(builder: &Builder<'_>, call: &Call, any: bool) -> PgResult<Option<Expr>> {
     let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
-    let mut list = Cow::Borrowed(strip_relabel(&call.args[1]));
-    // Constraints are not folded, and `varchar IN (...)` casts its whole array.
-    if matches!(*list, Expr::ArrayCoerce { .. }) {
-        builder.fold(list.to_mut())?;
-    }
-    let values = match &*list {
+    let values = match strip_relabel(&call.args[1]) {
         Expr::Const { value: Datum::Array(array), ty } if array.elems.len() <= MAX_ARRAY_ELEMENTS => {
             let element = builder.ctx.env.type_info(ty.type_oid)?.map_or(0, |info| info.elem);
             let ty = ColumnType { type_oid: element, typmod: -1, collation: ty.collation };
