@@ -1,6 +1,6 @@
 //! Applies changes to pages. The writer, the nodes and the readers all use this code.
 //!
-//! The result is a pure function of the page's bytes and the operation, with no clock, I/O or allocation, so that nodes
+//! The result is a pure function of the page's bytes and the operation, with no clock or I/O, so that nodes
 //! at the same LSN have identical bytes. That includes compaction: when it happens and how it orders the items depend
 //! only on the page's bytes.
 
@@ -8,6 +8,7 @@ use core::ops::Range;
 
 use crate::delta::visit_delta_steps;
 use crate::ids::{Lsn, PageId};
+use crate::image::{apply_compressed_image, apply_full_image};
 use crate::op::{Op, Ops, PatchTarget};
 use crate::page::{
     BLANK_PAGE_KIND, CHECKSUM_OFFSET, FREE_END_OFFSET, FREE_START_OFFSET, GARBAGE_BYTES_OFFSET, KIND_OFFSET,
@@ -90,7 +91,7 @@ pub enum ApplyError {
     /// The special area is too long to fit on a page.
     #[error("a special area of {0} bytes")]
     SpecialTooLong(usize),
-    /// The page or a full image is internally inconsistent.
+    /// The page or an image is internally inconsistent.
     #[error("{0}")]
     Damaged(#[from] PageError),
 }
@@ -182,6 +183,7 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
             Ok(())
         }
         Op::FullImage { bytes } => apply_full_image(page, bytes),
+        Op::CompressedImage { kind, checksum, frame } => apply_compressed_image(page, kind, checksum, frame),
         Op::Discard => initialise(page, BLANK_PAGE_KIND, &[]),
         Op::CopyItem { slot, source_slot, delta } => copy_item(page, slot, source_slot, delta),
     }
@@ -291,22 +293,6 @@ fn truncate_items(page: &mut Page, from_slot: u16) -> Result<(), ApplyError> {
     space.set_slot_count(first);
     space.trim_unused_slots(page);
     space.write_to_page(page);
-    Ok(())
-}
-
-// Not inlined, so that the other operations do not pay for its large stack frame.
-#[inline(never)]
-fn apply_full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), ApplyError> {
-    let before: [u8; PAGE_BYTES] = *page.bytes();
-    let (page_id, lsn) = (page.page_id(), page.lsn());
-    page.bytes_mut().copy_from_slice(image);
-    let sound = page.check_page_id(page_id).and_then(|()| page.validate());
-    if sound.is_err() || !page.is_initialised() {
-        *page.bytes_mut() = before;
-        return Err(sound.map_or_else(ApplyError::Damaged, |()| ApplyError::NotInitialised));
-    }
-    page.put_u64(LSN_OFFSET, lsn.get());
-    page.put_u32(CHECKSUM_OFFSET, 0);
     Ok(())
 }
 

@@ -58,6 +58,9 @@ pub fn describe_op(op: &Op<'_>) -> String {
         }
         Op::Compact => String::from("compact"),
         Op::FullImage { .. } => String::from("full image"),
+        Op::CompressedImage { kind, checksum, frame } => {
+            format!("compressed image kind {kind} checksum {checksum:08x} {} bytes", frame.len())
+        }
     }
 }
 

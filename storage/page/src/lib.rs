@@ -12,10 +12,12 @@ extern crate alloc;
 
 mod apply;
 mod checksum;
+pub mod compression;
 mod delta;
 mod describe;
 pub mod filter;
 mod ids;
+mod image;
 mod op;
 mod page;
 mod record;
@@ -26,6 +28,7 @@ pub use checksum::page_checksum;
 pub use delta::encode_delta;
 pub use describe::{describe, describe_op, describe_page};
 pub use ids::{Lsn, MembershipEpoch, PageId, PageKind, PgId, VolumeEpoch};
+pub use image::{MAX_IMAGE_FRAME_BYTES, are_mostly_compressed_images, compress_image};
 pub use op::{Op, Ops, OpsBuf, PatchTarget};
 pub use page::{
     MAX_ITEM_BYTES, MAX_SPECIAL_BYTES, PAGE_BYTES, PAGE_HEADER_BYTES, PAGE_VERSION, Page, PageError,

@@ -5,6 +5,7 @@
 use alloc::vec::Vec;
 
 use crate::ids::PageKind;
+use crate::image::MAX_IMAGE_FRAME_BYTES;
 use crate::page::{MAX_ITEM_BYTES, MAX_SPECIAL_BYTES, PAGE_BYTES};
 use crate::varint::{DecodeError, Reader, put_varint};
 
@@ -72,6 +73,15 @@ pub enum Op<'a> {
         /// The image, which must pass [`crate::Page::validate`].
         bytes: &'a [u8; PAGE_BYTES],
     },
+    /// Replaces the whole page, like [`Op::FullImage`]. It is made by [`crate::compress_image`].
+    CompressedImage {
+        /// The page's kind.
+        kind: PageKind,
+        /// The checksum that the page has with an LSN of zero.
+        checksum: u32,
+        /// The page from its ID on, as a zstd frame of at most [`MAX_IMAGE_FRAME_BYTES`].
+        frame: &'a [u8],
+    },
     /// Discards the page's contents, which are no longer needed. The page becomes [`crate::Page::blank`].
     Discard,
     /// Adds an item that is built from another item on the page and a delta. No slots are shifted.
@@ -95,6 +105,7 @@ const TAG_COMPACT: u8 = 7;
 const TAG_FULL_IMAGE: u8 = 8;
 const TAG_DISCARD: u8 = 9;
 const TAG_COPY: u8 = 10;
+pub(crate) const TAG_COMPRESSED_IMAGE: u8 = 11;
 /// A flag bit in a page operation's tag byte. For an insertion or deletion it means that the later item slots are
 /// shifted. For a patch it means that the target is the page's special area.
 const TAG_VARIANT_BIT: u8 = 0x10;
@@ -149,6 +160,12 @@ impl<'a> Op<'a> {
                 out.push(TAG_FULL_IMAGE);
                 out.extend_from_slice(bytes);
             }
+            Op::CompressedImage { kind, checksum, frame } => {
+                assert!(frame.len() <= MAX_IMAGE_FRAME_BYTES, "an image has {} bytes", frame.len());
+                out.extend([TAG_COMPRESSED_IMAGE, kind.get()]);
+                out.extend(checksum.to_le_bytes());
+                put_slice(out, frame);
+            }
         }
     }
 
@@ -192,6 +209,11 @@ impl<'a> Op<'a> {
             },
             TAG_FULL_IMAGE => Op::FullImage {
                 bytes: reader.take(PAGE_BYTES)?.try_into().map_err(|_| DecodeError::Truncated)?,
+            },
+            TAG_COMPRESSED_IMAGE => Op::CompressedImage {
+                kind: PageKind::new(reader.byte()?),
+                checksum: u32::from_le_bytes(reader.take(4)?.try_into().map_err(|_| DecodeError::Truncated)?),
+                frame: reader.length_prefixed_slice("image length", MAX_IMAGE_FRAME_BYTES)?,
             },
             other => return Err(DecodeError::UnknownOp(other)),
         })

@@ -161,7 +161,7 @@ impl Page {
         PageKind::new(self.bytes[KIND_OFFSET])
     }
 
-    /// Whether an [`crate::Op::Initialise`] or [`crate::Op::FullImage`] has been applied.
+    /// Whether an [`crate::Op::Initialise`] or an image has been applied.
     #[inline]
     pub fn is_initialised(&self) -> bool {
         self.bytes[VERSION_OFFSET] != 0
@@ -305,12 +305,15 @@ impl Page {
             if len == 0 && offset != usize::from(special_start) {
                 return Err(PageError::Structure("an empty item is not at the items' end"));
             }
-            for at in offset..offset + len {
-                let (word, bit) = (&mut taken[at / 64], 1u64 << (at % 64));
-                if *word & bit != 0 {
+            let mut at = offset;
+            while at < offset + len {
+                let count = (64 - at % 64).min(offset + len - at);
+                let (word, bits) = (&mut taken[at / 64], u64::MAX >> (64 - count) << (at % 64));
+                if *word & bits != 0 {
                     return Err(PageError::Structure("two items overlap"));
                 }
-                *word |= bit;
+                *word |= bits;
+                at += count;
             }
             live_bytes += len;
         }

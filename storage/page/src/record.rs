@@ -13,7 +13,7 @@
 use alloc::vec::Vec;
 
 use crate::ids::{Lsn, PageId, PgId};
-use crate::op::{Op, Ops};
+use crate::op::{Op, Ops, TAG_COMPRESSED_IMAGE};
 use crate::varint::{DecodeError, MAX_VARINT_BYTES, Reader, put_varint, varint_len, write_varint};
 
 /// The maximum size of an encoded record, including the length field.
@@ -161,12 +161,15 @@ impl<'a> RecordRef<'a> {
         Ops::from_validated(self.ops)
     }
 
-    /// Whether the record can be applied to any older version of its page. This is true of a page discard, and of the
-    /// full image that a clone logs when it first changes an inherited page.
+    /// Whether the record can be applied to any older version of its page. This is true of a page discard, and of an
+    /// image that follows no record, such as the one that a clone logs when it first changes an inherited page.
     #[inline]
     pub fn applies_to_any_page_version(&self) -> bool {
         self.header.prev_page_lsn == Lsn::ZERO
-            && matches!(self.ops().next(), Some(Op::FullImage { .. } | Op::Discard))
+            && matches!(
+                self.ops().next(),
+                Some(Op::FullImage { .. } | Op::CompressedImage { .. } | Op::Discard)
+            )
     }
 
     /// Whether the record does nothing but discard its page.
@@ -216,6 +219,8 @@ pub struct RecordSummary {
     pub len_bytes: usize,
     /// Whether the record does nothing but discard its page.
     pub is_discard: bool,
+    /// Whether the record's first operation is a compressed image.
+    pub is_compressed_image: bool,
 }
 
 /// Iterates over summaries of concatenated records, and stops at the first with an invalid length or header. Operations
@@ -226,7 +231,12 @@ pub fn record_summaries(mut bytes: &[u8]) -> impl Iterator<Item = RecordSummary>
         (record, bytes) = split_first_record(bytes).ok()?;
         let is_discard =
             record.ops.len() == 1 && Ops::from_untrusted(record.ops).is_ok() && record.is_discard();
-        Some(RecordSummary { header: record.header, len_bytes: record.bytes.len(), is_discard })
+        Some(RecordSummary {
+            header: record.header,
+            len_bytes: record.bytes.len(),
+            is_discard,
+            is_compressed_image: record.ops[0] == TAG_COMPRESSED_IMAGE,
+        })
     })
 }
 

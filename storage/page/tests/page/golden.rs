@@ -93,3 +93,38 @@ fn page_encoding_is_stable() {
     .assert_eq(&describe_page(&page));
     assert_eq!(page.verify(PageId::new(70_000)), Ok(()));
 }
+
+/// The frame is fixed here, because another version of zstd may compress the page differently.
+#[test]
+fn compressed_images_are_stable() {
+    const FRAME: &[u8] = &[
+        0x28, 0xb5, 0x2f, 0xfd, 0x60, 0xf0, 0x1e, 0x65, 0x01, 0x00, 0x24, 0x02, 0x70, 0x11, 0x01, 0x00, 0x00,
+        0x00, 0x00, 0x00, 0x01, 0x00, 0x2c, 0x00, 0xf3, 0x1f, 0xf8, 0x1f, 0x00, 0xf3, 0x1f, 0x05, 0x00, 0x66,
+        0x69, 0x72, 0x73, 0x74, 0x53, 0x50, 0x45, 0x43, 0x49, 0x41, 0x4c, 0x21, 0x02, 0x00, 0xc4, 0x0f, 0x3a,
+        0xe9, 0x82, 0x25,
+    ];
+    let mut expected = Page::never_written(PageId::new(70_000));
+    let mut page = expected.clone();
+    for op in [
+        Op::Initialise { kind: PageKind::new(7), special: b"SPECIAL!" },
+        Op::InsertItem { slot: 0, bytes: b"first", shifts_slots: false },
+    ] {
+        apply_op(&mut expected, &op).expect("the operation fits");
+    }
+    let (checksum, mut ops) = (redoubt_page::page_checksum(expected.bytes()), OpsBuf::new());
+    ops.push(&Op::CompressedImage { kind: PageKind::new(7), checksum, frame: FRAME });
+    expect!["0b07ec88d8e236"].assert_eq(&hex(&ops.as_bytes()[..ops.len_bytes() - FRAME.len()]));
+    let mut bytes = Vec::new();
+    encode_record(&RecordHeader { prev_page_lsn: Lsn::ZERO, ..header() }, ops.as_bytes(), &mut bytes);
+    let record = decode_record(&bytes).expect("what was encoded decodes");
+    expect![[r#"
+        record 1000 page 70000 pg 3 after pg 998 page 0 volume 999 CPL (73 bytes)
+          compressed image kind 7 checksum e2d888ec 54 bytes"#]]
+    .assert_eq(&describe(&record));
+    let stored = record.to_stored_image().expect("an image");
+    expect!["28b52ffda0100000008100002d8c7b5801070000e803000000000000"]
+        .assert_eq(&hex(stored.strip_suffix(FRAME).expect("the frame is unchanged")));
+    redoubt_page::apply(&mut page, &record).expect("it applies");
+    set_lsn_after_record(&mut expected, Lsn::new(1000));
+    assert!(page == expected);
+}

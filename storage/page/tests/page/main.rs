@@ -1,5 +1,6 @@
 //! Tests of the page format and of `apply`, in one binary.
 
+mod compressed_images;
 mod copy_and_discard;
 mod filters;
 mod fuzz_smoke;

@@ -104,7 +104,9 @@ impl Model {
                 self.slots.truncate(usize::from(from_slot));
             }
             Op::Compact => {}
-            Op::Discard | Op::CopyItem { .. } => unreachable!("they have tests of their own"),
+            Op::Discard | Op::CopyItem { .. } | Op::CompressedImage { .. } => {
+                unreachable!("they have tests of their own")
+            }
             Op::Initialise { .. } | Op::FullImage { .. } => unreachable!("handled above"),
         }
         while matches!(self.slots.last(), Some(None)) {

@@ -138,7 +138,7 @@ fn damaged_records_are_rejected() {
     let field = "distance in the protection group";
     check(&[8, 1, 9, 4, 0, 0, 2, 3, 7], DecodeError::OutOfRange { field, value: 0 });
     check(&[8, 1, 9, 4, 0, 10, 2, 3, 7], DecodeError::OutOfRange { field, value: 10 });
-    check(&[8, 1, 9, 4, 0, 1, 2, 3, 11], DecodeError::UnknownOp(11));
+    check(&[8, 1, 9, 4, 0, 1, 2, 3, 12], DecodeError::UnknownOp(12));
     check(&[8, 1, 9, 4, 0, 1, 2, 3, 0x17], DecodeError::UnknownOp(0x17));
     check(&[9, 1, 9, 4, 0, 1, 2, 3, 3, 0], DecodeError::Truncated);
     check(
