@@ -126,6 +126,8 @@ pub struct ShardCounters {
     pub index_entries_read: u64,
     /// The number of page images written, counted once per page store.
     pub images_written: u64,
+    /// Pages whose new image was a compressed one from the log, and so did not have to be built.
+    pub images_from_log: u64,
     /// The number of deltas (log records stored with a page instead of a new image) written, counted once per page
     /// store.
     pub deltas_written: u64,
@@ -175,6 +177,7 @@ impl std::iter::Sum for ShardCounters {
             records_applied: a.records_applied + b.records_applied,
             index_entries_read: a.index_entries_read + b.index_entries_read,
             images_written: a.images_written + b.images_written,
+            images_from_log: a.images_from_log + b.images_from_log,
             deltas_written: a.deltas_written + b.deltas_written,
             pages_removed: a.pages_removed + b.pages_removed,
             chunks_in_use: a.chunks_in_use + b.chunks_in_use,

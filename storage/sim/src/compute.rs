@@ -4,8 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use redoubt_node::pages::blob::decompress;
-use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, set_lsn_after_record};
+use redoubt_page::compression::decompress_page;
+use redoubt_page::{
+    Lsn, MAX_IMAGE_FRAME_BYTES, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, compress_image,
+    set_lsn_after_record,
+};
 use redoubt_protocol::{
     Address, Membership, MembershipCore, Message, NewRecord, NodeId, NodePool, ReadPage, RecoveryCore,
     RecoveryState, RequestId, TruncationHistory, VolumeGeometry, WriterCore, WriterEvent,
@@ -18,6 +21,8 @@ use crate::rng::Rng;
 const READ_REQUEST_BIT: u64 = 1 << 63;
 /// One in this many records discards its page.
 const RECORDS_PER_PAGE_DISCARD: u64 = 7;
+/// One in this many records is a compressed image of its page.
+const RECORDS_PER_COMPRESSED_IMAGE: u64 = 3;
 
 /// A page read that has been requested but has no response yet.
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +92,8 @@ pub struct ComputeProcess {
     pub may_have_stale_metadata: bool,
     /// Whether some of the process's records discard their page.
     pub has_page_discards: bool,
+    /// Whether some of the process's records are compressed page images.
+    pub has_compressed_images: bool,
     next_value: u64,
 }
 
@@ -136,6 +143,7 @@ impl ComputeProcess {
             started_us: 0,
             may_have_stale_metadata: false,
             has_page_discards: false,
+            has_compressed_images: false,
             next_value: 0,
         }
     }
@@ -239,8 +247,9 @@ impl ComputeProcess {
                 let Some(read) = self.pending_reads.remove(&reply.request) else {
                     return Some(MessageOutcome::Nothing);
                 };
-                let found = redoubt_protocol::decode_served_page(Some(read.page), &reply.image, decompress)
-                    .unwrap_or_else(|| panic!("{:?} sent page {} damaged", reply.from, read.page));
+                let found =
+                    redoubt_protocol::decode_served_page(Some(read.page), &reply.image, decompress_page)
+                        .unwrap_or_else(|| panic!("{:?} sent page {} damaged", reply.from, read.page));
                 let expected = truth.page_at(&self.history, read.page, read.read_lsn);
                 assert!(
                     found == expected,
@@ -281,7 +290,14 @@ impl ComputeProcess {
             let prev_page_lsn = if is_freed || image.is_blank() { Lsn::ZERO } else { image.lsn() };
             let mut text = format!("e{} m{} p{page} ", self.epoch, self.next_value).into_bytes();
             text.resize(text.len() + padding, b'.');
-            let ops = change_page(&mut image, (!is_freed).then_some(&text[..]));
+            let mut ops = change_page(&mut image, (!is_freed).then_some(&text[..]));
+            if self.has_compressed_images
+                && !is_freed
+                && (self.next_value + page.get()).is_multiple_of(RECORDS_PER_COMPRESSED_IMAGE)
+            {
+                ops.clear();
+                ops.push(&compress_image(&image, &mut [0; MAX_IMAGE_FRAME_BYTES]).expect("text shrinks"));
+            }
             records.push((*page, prev_page_lsn, ops, image));
         }
         let bytes: usize = records.iter().map(|(_, _, ops, _)| ops.len_bytes()).sum();

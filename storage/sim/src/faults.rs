@@ -98,6 +98,8 @@ pub struct FaultPlan {
     pub has_spare_hosts: bool,
     /// Whether writers discard pages.
     pub has_page_discards: bool,
+    /// Whether writers log compressed page images.
+    pub has_compressed_images: bool,
     /// Whether most pages are rarely changed.
     pub has_cold_pages: bool,
     /// Whether segments fall behind by more than their peers' logs hold, and catch up over slow links.
@@ -168,6 +170,7 @@ impl FaultPlan {
             has_tail_segments: false,
             has_spare_hosts: false,
             has_page_discards: false,
+            has_compressed_images: false,
             has_cold_pages: false,
             has_long_outages: false,
             has_large_volume: false,
@@ -222,6 +225,7 @@ impl FaultPlan {
             has_tail_segments: false,
             has_spare_hosts: false,
             has_page_discards: false,
+            has_compressed_images: false,
             has_cold_pages: false,
             has_long_outages: false,
             has_large_volume: false,

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use redoubt_sim::{EventCoverage, Fault, Options, REQUIRED_EVENTS, Script, Trace, find_unneeded_faults, run};
 
-const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--long-outages] [--large-volume] [--shared-log] [--shared-work] [--pipelined] [--bundles]";
+const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--images] [--cold-pages] [--long-outages] [--large-volume] [--shared-log] [--shared-work] [--pipelined] [--bundles]";
 
 enum SeedSelection {
     One(u64),
@@ -35,6 +35,7 @@ fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Result<(SeedS
             "--long-outages" => Some(&mut options.has_long_outages),
             "--large-volume" => Some(&mut options.has_large_volume),
             "--discards" => Some(&mut options.has_page_discards),
+            "--images" => Some(&mut options.has_compressed_images),
             "--shared-log" => Some(&mut options.nodes_share_one_log),
             "--pipelined" => Some(&mut options.pipelines_write_batches),
             "--bundles" => Some(&mut options.bundles_messages),

@@ -30,6 +30,8 @@ pub struct Options {
     pub disabled_faults: Vec<Fault>,
     /// Whether writers discard pages.
     pub has_page_discards: bool,
+    /// Whether writers log compressed page images.
+    pub has_compressed_images: bool,
     /// Whether most pages are rarely changed. The loss of a record then stays visible, because no later change to the
     /// same page hides it.
     pub has_cold_pages: bool,
@@ -129,6 +131,7 @@ fn fault_plan(seed: u64, options: &Options) -> FaultPlan {
         plan.slowdown_factor = 100;
     }
     plan.has_page_discards = options.has_page_discards;
+    plan.has_compressed_images = options.has_compressed_images;
     plan.has_cold_pages = options.has_cold_pages;
     plan.has_large_volume = options.has_large_volume;
     plan.has_long_outages |= matches!(

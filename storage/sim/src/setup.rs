@@ -118,6 +118,7 @@ impl World {
         let members = MembershipCore::new(epoch, new, MEMBERSHIP_TIMEOUT_MS);
         let mut compute = ComputeProcess::start(epoch, tick_us, limit, self.geometry, memberships, members);
         compute.has_page_discards = self.fault_plan.has_page_discards;
+        compute.has_compressed_images = self.fault_plan.has_compressed_images;
         (compute.started_us, compute.may_have_stale_metadata) =
             (self.now_us, self.metadata.store.rollback_count() > 0);
         #[cfg(feature = "injected-bugs")]

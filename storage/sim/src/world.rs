@@ -225,6 +225,7 @@ impl World {
             self.coverage.add("image read for a peer", place.host.disk().pages_read_for_peers());
             let counters = place.host.counters();
             self.coverage.add("delta written", counters.deltas_written);
+            self.coverage.add("logged image stored", counters.images_from_log);
             self.coverage.add("retired page removed", counters.pages_removed);
             self.coverage.add("log recycled", counters.chunks_recycled);
             self.coverage.add("damage repaired", counters.damage_repaired);

@@ -88,6 +88,20 @@ fn reads_materialize_pages_with_many_records_even_during_writes() {
     model.check_all(&volume, volume.vdl());
 }
 
+#[test]
+fn an_embedded_volume_asks_for_no_compressed_images_but_stores_them() {
+    let ((volume, cluster), mut model) = (start_cluster(), Model::default());
+    assert!(!volume.reserve(1, 1).expect("there is room").accepts_compressed_images());
+    for page in PAGES..2 * PAGES {
+        model.load_page(&volume, PageId::new(page));
+    }
+    while cluster.counters().chunks_recycled == 0 {
+        change_all_pages(&mut model, &volume);
+    }
+    assert_eq!(cluster.counters().images_from_log, PAGES);
+    model.check_all(&volume, volume.vdl());
+}
+
 fn random_bytes(random: &mut SeededRng, len: usize) -> Vec<u8> {
     (0..len).map(|_| random.random_below(256) as u8).collect()
 }

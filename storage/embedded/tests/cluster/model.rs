@@ -1,11 +1,15 @@
 //! A reference model of a volume's expected content, and the options of the small test cluster.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use redoubt_client::{PendingRecord, Reservation, Volume};
 use redoubt_embedded::{EmbeddedOptions, FailureAction};
 use redoubt_node::ShardOptions;
-use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, apply_op, set_lsn_after_record};
+use redoubt_page::{
+    Lsn, MAX_IMAGE_FRAME_BYTES, Op, OpsBuf, Page, PageId, PageKind, apply_op, compress_image,
+    set_lsn_after_record,
+};
 
 /// Options with small segments and chunks, so that a short test uses many of both.
 pub fn small_options() -> EmbeddedOptions {
@@ -87,6 +91,19 @@ impl Model {
         }
         self.pages_by_mtr.insert(appended.cpl, pages.to_vec());
         appended.cpl
+    }
+
+    /// Fills a page anew with text that compresses by half, and appends it as a compressed image.
+    pub fn load_page(&mut self, volume: &Volume, page: PageId) -> Lsn {
+        volume.ensure_groups_for_pages(page).expect("the volume grows");
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        let text = Vec::from_iter((0..6000).map(|at| b'a' + hasher.hash_one((page, at)) as u8 % 16));
+        let mut record = self.change_page(page, &text);
+        let buffer = &mut [0; MAX_IMAGE_FRAME_BYTES];
+        record.ops.clear();
+        record.ops.push(&compress_image(&self.newest_pages[&page], buffer).expect("it shrinks"));
+        let reservation = volume.reserve(1, record.ops.len_bytes() as u32).expect("there is room");
+        self.append_records(volume, reservation, &[page], vec![record])
     }
 
     /// Appends a mini-transaction that discards a page.

@@ -2,12 +2,15 @@
 //!
 //! A bulk load's records are repetitive, and every node of a shard stores them. They are compressed once, before they
 //! are checksummed, copied and written six times. Short blocks are not compressed, because a commit is waiting for
-//! them. Over a network, the writer compresses the blocks once for all nodes.
+//! them. Over a network, the writer compresses the blocks once for all nodes. Blocks of compressed page images are left
+//! as they are.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
+use redoubt_page::are_mostly_compressed_images;
+use redoubt_page::compression::{CompressedData, ZSTD_LEVEL};
 use redoubt_protocol::{MAX_BATCH_BYTES, RecordBatch, SharedBytes};
 use zstd::bulk::{Compressor, Decompressor};
 
@@ -15,8 +18,6 @@ use super::ring::{MAX_BLOCK_PAYLOAD_BYTES, MIN_CHUNK_BYTES};
 
 /// Blocks with fewer bytes of records are stored uncompressed.
 pub const MIN_BYTES_TO_COMPRESS: usize = 8 * 1024;
-/// The fastest zstd level that also compresses text and digits in which nothing repeats.
-pub(crate) const ZSTD_LEVEL: i32 = 1;
 
 thread_local! {
     /// A cached decompressor. Creating one costs a third as much as decompressing a block.
@@ -39,7 +40,7 @@ impl Default for BlockCompressor {
 }
 
 impl BlockCompressor {
-    /// Returns the compressed records, or `None` if compression saves less than an eighth.
+    /// Returns the compressed records, or `None` if compression saves less than an eighth, or is not worth trying.
     pub fn compress(&mut self, records: &[u8]) -> Option<SharedBytes> {
         if records.len() < MIN_BYTES_TO_COMPRESS {
             return None;
@@ -49,6 +50,10 @@ impl BlockCompressor {
         {
             return self.precompressed_blocks.remove(at)?.1;
         }
+        if are_mostly_compressed_images(records) {
+            return None;
+        }
+        CompressedData::Log.count_compression(records.len());
         self.scratch.resize(records.len() / 8 * 7, 0);
         // The only possible error is that the output does not fit.
         let bytes = self.compressor.compress_to_buffer(records, &mut self.scratch[..]).ok()?;
@@ -90,8 +95,11 @@ impl BlockCompressor {
 
     /// Compresses a batch into its wire format: a sequence of blocks, each with its uncompressed and compressed length.
     pub fn compress_batch(&mut self, batch: &RecordBatch) -> SharedBytes {
+        // A single block of a load may consist mostly of rows. Compressing it would make every node decompress it.
+        let is_load = are_mostly_compressed_images(batch.bytes());
         let mut out = Vec::new();
-        for (body, _, packed) in self.split_and_compress(batch) {
+        for (body, _) in split_batch_into_blocks(batch) {
+            let packed = if is_load { None } else { self.compress(&body) };
             let stored = packed.as_ref().unwrap_or(&body);
             out.extend([body.len(), stored.len()].iter().flat_map(|bytes| (*bytes as u32).to_le_bytes()));
             out.extend_from_slice(stored);
@@ -127,6 +135,7 @@ fn take_block(blocks: &mut SharedBytes) -> Option<(usize, SharedBytes)> {
 }
 
 fn decompress_into(packed: &[u8], out: &mut [u8]) -> Option<()> {
+    CompressedData::Log.count_decompression(out.len());
     let bytes = DECOMPRESSOR.with_borrow_mut(|unpacker| unpacker.decompress_to_buffer(packed, out)).ok()?;
     (bytes == out.len()).then_some(())
 }

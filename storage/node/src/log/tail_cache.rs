@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, PageId, PgId, record_summaries};
 
+use super::compression::MIN_BYTES_TO_COMPRESS;
 use super::entry::IndexEntry;
 use super::position::LogGeneration;
 use super::ring::{Log, WriteGroup};
@@ -18,8 +19,8 @@ const BUFFER_COUNT: usize = 8;
 const MIN_BUFFER_BYTES: usize = 2048;
 /// A record of at least this size is assumed to fill its page. A bulk load may use two such records per page.
 const PAGE_FILLING_RECORD_BYTES: usize = PAGE_BYTES / 3;
-/// A log block with more records than this is assumed not to be part of a bulk load, so it is not searched for records
-/// that fill a whole page.
+/// A log block with more records than this is assumed not to be part of a bulk load, unless it consists of compressed
+/// images. It is not searched for records that fill a whole page.
 const MAX_RECORDS_PER_BULK_LOAD_BLOCK: u32 = 64;
 /// During a bulk load, pages are stored as images once this many buffers of the log record cache have been started
 /// after the one that holds their records. A load that fills fewer buffers is left to normal coalescing.
@@ -93,10 +94,13 @@ impl TailCache {
         buffer.records.reserve_exact(self.buffer_bytes - buffer.records.len());
         buffer.batch_offsets.push(((generation, first_sector, records_at), buffer.records.len()));
         buffer.records.extend_from_slice(records);
-        if records.len() >= PAGE_FILLING_RECORD_BYTES && group.record_count <= MAX_RECORDS_PER_BULK_LOAD_BLOCK
-        {
-            let filling =
-                record_summaries(records).filter(|record| record.len_bytes >= PAGE_FILLING_RECORD_BYTES);
+        // Compressed images can be short, but a long block of them is recognisable by not being compressed itself.
+        let may_have_images = records.len() >= MIN_BYTES_TO_COMPRESS && group.compressed.is_none();
+        let may_have_long_records = records.len() >= PAGE_FILLING_RECORD_BYTES
+            && group.record_count <= MAX_RECORDS_PER_BULK_LOAD_BLOCK;
+        if may_have_images || may_have_long_records {
+            let filling = record_summaries(records)
+                .filter(|record| record.is_compressed_image || record.len_bytes >= PAGE_FILLING_RECORD_BYTES);
             let headers = filling.map(|record| record.header);
             buffer.bulk_loaded_pages.extend(headers.map(|header| BulkLoadedPage {
                 pg: header.pg,

@@ -4,10 +4,10 @@ use std::cell::RefCell;
 
 use redoubt_io::IO_ALIGNMENT;
 use redoubt_page::PAGE_BYTES;
+use redoubt_page::compression::{CompressedData, ZSTD_LEVEL};
 use zstd::bulk::{Compressor, Decompressor};
 
 use crate::log::bytes::{u32_at, u64_at};
-use crate::log::compression::ZSTD_LEVEL;
 
 /// The size of a blob reference in a superblock.
 pub(super) const BLOB_REF_BYTES: usize = 16;
@@ -24,7 +24,7 @@ thread_local! {
 pub enum Encoding {
     /// The contents are not compressed.
     Plain = 1,
-    /// The contents are compressed with zstd. Their uncompressed size is at most one page.
+    /// The contents are one or more zstd frames. Their uncompressed size is at most one page.
     Zstd = 2,
     /// The blob is an 8 KiB file slot of page store format version 1, which starts with its own checksum.
     Version1Slot = 3,
@@ -118,19 +118,16 @@ impl Blob {
         }
         let mut contents = Vec::with_capacity(PAGE_BYTES);
         DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress_to_buffer(&self.bytes, &mut contents)).ok()?;
+        CompressedData::Page.count_decompression(contents.len());
         Some(contents)
     }
-}
-
-/// Decompresses a zstd frame into a page buffer. Passed to [`redoubt_protocol::decode_served_page`].
-pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize> {
-    DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress_to_buffer(frame, &mut contents[..])).ok()
 }
 
 fn compress(contents: &[u8]) -> Option<Vec<u8>> {
     if contents.len() < MIN_BYTES_TO_COMPRESS {
         return None;
     }
+    CompressedData::Page.count_compression(contents.len());
     COMPRESSOR.with_borrow_mut(|zstd| {
         let mut out = [0; PAGE_BYTES];
         let len = zstd.compress_to_buffer(contents, &mut out[..]).ok()?;

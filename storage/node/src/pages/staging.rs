@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use redoubt_io::PageDevice;
-use redoubt_page::{Lsn, Page, PageId, records};
+use redoubt_page::{Lsn, Page, PageId, record_summaries, records};
 
-use super::blob::{Blob, BlobRef};
+use super::blob::{Blob, BlobRef, Encoding};
 use super::entry::PageEntry;
 use super::error::StoreError;
 use super::extents::{BlobKind, RESERVED_FREE_EXTENTS};
@@ -53,6 +53,33 @@ impl PageUpdate {
         }
     }
 
+    /// Creates an update from the last compressed image among a page's `new` records, without decompressing it. The later
+    /// records become its delta. Returns `None` if there is no such image, if the delta would be too long, or if the
+    /// records do not form a chain from `stored_lsn`. Building the page then finds the missing record.
+    pub fn from_logged_image(page: PageId, stored_lsn: Lsn, new: &[u8]) -> Option<Self> {
+        record_summaries(new).find(|record| record.is_compressed_image)?;
+        let (mut unread, mut lsn, mut last_image) = (records(new), stored_lsn, None);
+        while let Some(record) = unread.next() {
+            let record = record.ok()?;
+            let (header, starts_anew) = (record.header(), record.applies_to_any_page_version());
+            if header.page_id != page || header.lsn <= lsn || header.prev_page_lsn != lsn && !starts_anew {
+                return None;
+            }
+            lsn = header.lsn;
+            match record.to_stored_image() {
+                Some(image) => last_image = Some((image, unread.rest())),
+                None if starts_anew => last_image = None,
+                None => {}
+            }
+        }
+        let (bytes, later) = last_image.filter(|(image, later)| later.len() <= image.len() / 2)?;
+        Some(Self {
+            image: Some(Blob { bytes, encoding: Encoding::Zstd }),
+            delta: (!later.is_empty()).then(|| Blob::compress_if_worthwhile(later)),
+            ..Self::discard(page, lsn)
+        })
+    }
+
     /// Creates an update that replaces a page with a blank one. A blank page takes no space except for its entry in the
     /// page store's index.
     pub fn discard(page: PageId, lsn: Lsn) -> Self {
@@ -69,9 +96,9 @@ impl PageUpdate {
         Self { action: UpdateAction::MarkUnknown, ..Self::discard(page, Lsn::ZERO) }
     }
 
-    /// Whether the update writes a delta, that is, log records to apply to the existing image.
+    /// Whether the update writes only a delta, that is, log records to apply to the existing image.
     pub fn is_delta(&self) -> bool {
-        self.delta.is_some()
+        self.delta.is_some() && self.image.is_none()
     }
 
     /// Returns the number of bytes that the update writes.

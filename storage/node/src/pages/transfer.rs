@@ -125,7 +125,7 @@ fn from_wire_blobs(stored: &StoredPage) -> [Option<Blob>; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pages::blob::decompress;
+    use redoubt_page::compression::decompress_page;
     use redoubt_page::{
         Op, OpsBuf, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, set_lsn_after_record,
     };
@@ -136,10 +136,10 @@ mod tests {
         let [image, records] =
             [&stored.image, &stored.delta].map(|blob| &blob.as_ref().expect("stored").bytes[..]);
         let parts = PageParts { lsn: stored.lsn, image, compressed_records: &[], records };
-        let read = |bytes: &[u8]| decode_served_page(Some(stored.page), bytes, decompress);
+        let read = |bytes: &[u8]| decode_served_page(Some(stored.page), bytes, decompress_page);
         let good = parts.encode().expect("short");
         assert!(read(&good).is_some_and(|page| Some(page) == assemble_and_verify(stored)));
-        assert!(decode_served_page(Some(PageId::MAX), &good, decompress).is_none());
+        assert!(decode_served_page(Some(PageId::MAX), &good, decompress_page).is_none());
         for at in 0..good.len() {
             let mut flipped = good.clone();
             flipped[at] ^= 1;

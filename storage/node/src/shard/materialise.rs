@@ -206,13 +206,7 @@ impl<S: Storage> Shard<S> {
             let places = found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).take(RECORDS_PER_YIELD);
             let (some, rest) = found.split_at(places.map(<[RecordLocation]>::len).sum());
             let (bytes, gathered) = self.gather_records(slot, pg, some).await?;
-            let job = move || {
-                for record in records(&bytes) {
-                    replay.apply(&record.ok()?);
-                }
-                Some(replay)
-            };
-            replay = work.run(job).await.ok_or(MaterialiseError::BrokenChain)?;
+            replay = replay_gathered_records(work, replay, bytes, gathered).await?;
             (count, found) = (count + gathered, rest);
         }
         let apply = |record: &RecordRef<'_>| {
@@ -364,6 +358,24 @@ impl<S: Storage> Shard<S> {
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
         core.is_some_and(|core| core.control_state().history.is_truncated(lsn))
     }
+}
+
+/// Applies `count` concatenated records to a page, on any thread if they are many.
+pub(super) async fn replay_gathered_records(
+    work: &PageJobPool,
+    mut replay: PageReplay,
+    bytes: Vec<u8>,
+    count: usize,
+) -> Result<PageReplay, MaterialiseError> {
+    let job = move || {
+        for record in records(&bytes) {
+            replay.apply(&record.ok()?);
+        }
+        Some(replay)
+    };
+    let replayed =
+        if work.uses_shared_queues() && count >= MIN_OFFLOADED_RECORDS { work.run(job).await } else { job() };
+    replayed.ok_or(MaterialiseError::BrokenChain)
 }
 
 /// A log block's address: the generation (sequence number) of its log chunk, and its offset in that chunk.

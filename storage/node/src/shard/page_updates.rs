@@ -8,9 +8,9 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::SegmentId;
+use redoubt_protocol::{PageReplay, SegmentId};
 
-use super::materialise::MaterialiseError;
+use super::materialise::{MaterialiseError, replay_gathered_records};
 use super::pacing::PageImageWritePriority;
 use super::{Node, Shard};
 use crate::error::ShardError;
@@ -175,7 +175,11 @@ impl<S: Storage> Shard<S> {
                 self.pause_if_contended(priority).await?;
             }
             pass.has_unrecoverable_page |= matches!(made, ComputedUpdate::Unrecoverable);
+            if matches!(made, ComputedUpdate::LoggedImage(_)) {
+                self.update_counters(|counters| counters.images_from_log += 1);
+            }
             let (ComputedUpdate::Image(update)
+            | ComputedUpdate::LoggedImage(update)
             | ComputedUpdate::Delta(update)
             | ComputedUpdate::GivenUp(update)) = made
             else {
@@ -301,15 +305,22 @@ impl<S: Storage> Shard<S> {
             return Ok(ComputedUpdate::Image(made));
         }
         let found = self.find_records(target.pg, page, stored, target.max_lsn).await?;
-        if found.len() <= MAX_DELTA_RECORDS && entry.max_delta_bytes() > 0 {
-            let (records, _) = self.gather_records(slot, target.pg, &found).await?;
+        let work = &self.handle.page_job_pool;
+        let (image, count) = if found.len() <= MAX_DELTA_RECORDS {
+            let (records, count) = self.gather_records(slot, target.pg, &found).await?;
+            if let Some(update) = PageUpdate::from_logged_image(page, stored, &records) {
+                return Ok(ComputedUpdate::LoggedImage(update));
+            }
             if let Some(update) = store.merge_delta(page, entry, &records).await.map_err(failed)? {
                 return Ok(ComputedUpdate::Delta(update));
             }
-        }
-        let image = self.stored_image(&self.handle.page_job_pool, slot, page).await?;
-        let (image, count) =
-            self.apply_records_at(&self.handle.page_job_pool, slot, target.pg, image, &found).await?;
+            let replay = PageReplay::new(self.stored_image(work, slot, page).await?);
+            let replay = replay_gathered_records(work, replay, records, count).await?;
+            (replay.finish().ok_or(MaterialiseError::BrokenChain)?, count)
+        } else {
+            let image = self.stored_image(work, slot, page).await?;
+            self.apply_records_at(work, slot, target.pg, image, &found).await?
+        };
         Ok(if count > 0 { ComputedUpdate::Image(image) } else { ComputedUpdate::UpToDate })
     }
 
@@ -481,6 +492,8 @@ impl<S: Storage> Shard<S> {
 /// The update computed for a page.
 enum ComputedUpdate<Image = Page> {
     Image(Image),
+    /// A compressed image from the log, which is stored as the writer made it.
+    LoggedImage(PageUpdate),
     Delta(PageUpdate),
     /// The page cannot be built, and is recorded as unknown so that its records may leave the log.
     GivenUp(PageUpdate),
@@ -500,6 +513,7 @@ impl ComputedUpdate {
                 };
                 ComputedUpdate::Image(work.run(job).await)
             }
+            Self::LoggedImage(update) => ComputedUpdate::LoggedImage(update),
             Self::Delta(update) => ComputedUpdate::Delta(update),
             Self::GivenUp(update) => ComputedUpdate::GivenUp(update),
             Self::UpToDate => ComputedUpdate::UpToDate,

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use redoubt_io::Storage;
+use redoubt_page::compression::decompress_page;
 use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{
     Address, GroupMember, Message, PageReply, RepairReply, RepairRequest, RepairSource, SegmentCore,
@@ -18,7 +19,6 @@ use redoubt_protocol::{
 use super::Shard;
 use crate::error::ShardError;
 use crate::log::lookup::RecordLocation;
-use crate::pages::blob::decompress;
 use crate::pages::error::StoreError;
 use crate::pages::ranges::PageRanges;
 use crate::pages::staging::StagedUpdates;
@@ -201,7 +201,7 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn on_repair_reply(&self, connection: SenderId, reply: &PageReply) {
-        let Some(decoded) = RepairReply::from_page_reply(reply, decompress) else { return };
+        let Some(decoded) = RepairReply::from_page_reply(reply, decompress_page) else { return };
         let own = self.with_single_node_segment(reply.from.pg, |core| core.control_state().page_range());
         let is_inside = |own: &Range<u64>| {
             decoded.ranges.iter().all(|range| own.start <= range.start && range.end <= own.end)

@@ -7,6 +7,7 @@ mod extent_usage;
 mod held_groups;
 mod log_bytes;
 mod log_recycling;
+mod logged_images;
 mod lone_node;
 mod lost_stores;
 mod nodes;

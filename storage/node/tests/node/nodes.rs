@@ -13,10 +13,10 @@ use std::time::Duration;
 use redoubt_crash_sim::CrashSimStorage;
 use redoubt_node::log::position::LogId;
 use redoubt_node::log::ring::{Log, LogConfig};
-use redoubt_node::pages::blob::decompress;
 use redoubt_node::{
     OutboundTransport, Shard, ShardCounters, ShardError, ShardHandle, ShardIdentity, ShardOptions,
 };
+use redoubt_page::compression::decompress_page;
 use redoubt_page::{
     Lsn, MembershipEpoch, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch,
     apply_op, set_lsn_after_record,
@@ -441,8 +441,8 @@ impl ShardHarness {
         let Some(Message::PageReply(reply)) = reply else {
             panic!("node {node} does not serve page {page}: {:?} {:?}", self.responses, self.exit_error);
         };
-        let found =
-            redoubt_protocol::decode_served_page(Some(page), &reply.image, decompress).expect("undamaged");
+        let found = redoubt_protocol::decode_served_page(Some(page), &reply.image, decompress_page)
+            .expect("undamaged");
         let expected = &self.pages[&page];
         assert!(
             found == *expected,

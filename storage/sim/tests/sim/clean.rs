@@ -15,6 +15,7 @@ fn a_few_seeds_of_each_simulation_kind_pass() {
             Options { has_page_discards: true, has_cold_pages: seed == 0, ..Options::default() },
             Options { pipelines_write_batches: true, ..Options::default() },
             Options { bundles_messages: true, ..Options::default() },
+            Options { has_compressed_images: true, has_cold_pages: seed == 0, ..Options::default() },
             Options { copies: CopyCount::One, ..Options::default() },
             Options { copies: CopyCount::Three, ..Options::default() },
             Options {
@@ -170,6 +171,28 @@ fn page_discards_lose_no_other_data() {
         total.merge(&outcome.coverage);
     }
     for event in ["disk full", "damage repaired", "log recycled", "flush failed"] {
+        assert!(total.event_count(event) > 0, "{event}");
+    }
+}
+
+#[test]
+fn compressed_images_survive_all_faults() {
+    let mut total = EventCoverage::default();
+    for seed in 0..60 {
+        let options = Options {
+            has_compressed_images: true,
+            has_cold_pages: seed % 2 == 0,
+            has_page_discards: seed % 3 == 0,
+            has_tail_segments: seed % 5 < 2,
+            nodes_share_one_log: seed % 5 == 2,
+            has_long_outages: seed % 10 == 0,
+            ..Options::default()
+        };
+        let outcome = run(seed, &options, Trace::Off);
+        assert_eq!(outcome.failure, None, "seed {seed}, {options:?}");
+        total.merge(&outcome.coverage);
+    }
+    for event in ["logged image stored", "image read for a peer", "damage repaired", "log recycled"] {
         assert!(total.event_count(event) > 0, "{event}");
     }
 }
