@@ -233,6 +233,7 @@ impl MetricSources {
 
     fn render(&self) -> String {
         self.record_resources();
+        process::record_compression();
         gauge!("redoubt_sessions").set(self.instance.session_count() as f64);
         gauge!("redoubt_unresolved_damage").set(super::damage::unresolved_damage().len() as f64);
         gauge!("redoubt_differing_pages").set(super::damage::differing_pages().min_count() as f64);

@@ -19,6 +19,7 @@ use crate::temporary::FIRST_TEMPORARY_PAGE;
 use crate::volume::{LogReservation, PageChange};
 use crate::{UsageCounter, WaitEvent};
 
+mod image;
 mod inherited;
 mod replace;
 

@@ -218,6 +218,7 @@ fn copy_items(engine: &Engine, from: &Page, to: &PinnedPage) -> PgResult<()> {
     for slot in (0..slots).filter(|slot| from.item(*slot).is_none()) {
         mtr.change(page, &Op::DeleteItem { slot, shifts_slots: false });
     }
+    mtr.log_as_compressed_image(page);
     mtr.commit();
     Ok(())
 }

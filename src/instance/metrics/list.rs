@@ -35,6 +35,10 @@ pub(crate) const METRICS: &[(&str, &[Metric])] = &[
         ("redoubt_memory_limit_bytes", Gauge, "An instance's redoubt.memory_limit; 0 is no limit."),
         ("redoubt_memory_resident_bytes", Gauge, "Resident memory of the process, to which the limit applies."),
     ]),
+    ("Compression, from instances and storage nodes", &[
+        ("redoubt_compressed_bytes_total", Counter, "Bytes given to a compressor. Label: data, which is page, log, message, file_cache or archive."),
+        ("redoubt_decompressed_bytes_total", Counter, "Bytes produced by a decompressor. Label: data."),
+    ]),
     ("Caches", &[
         ("redoubt_buffer_hits_total", Counter, "Page requests served from shared_buffers."),
         ("redoubt_buffer_pages", Gauge, "Pages in shared_buffers now."),
@@ -76,6 +80,7 @@ pub(crate) const METRICS: &[(&str, &[Metric])] = &[
         ("redoubt_damage_found_total", Counter, "Damaged copies found."),
         ("redoubt_damage_repaired_total", Counter, "Damaged copies replaced."),
         ("redoubt_deltas_written_total", Counter, "Deltas written instead of full page images."),
+        ("redoubt_images_from_log_total", Counter, "Pages whose image was stored as the writer had compressed it."),
         ("redoubt_images_scrubbed_total", Counter, "Page images checked."),
         ("redoubt_images_written_total", Counter, "Page images written."),
         ("redoubt_log_chunks", Gauge, "Chunks of the nodes' log that are in use."),

@@ -31,6 +31,7 @@ pub(crate) fn serve(address: SocketAddr, directory: PathBuf, shards: Vec<ShardHa
     let handler: RequestHandler = Arc::new(move |uri| match uri.path() {
         "/metrics" => {
             process::record_disk_and_memory(&directory);
+            process::record_compression();
             record_counters(&shards);
             (StatusCode::OK, prometheus.render())
         }
@@ -52,6 +53,7 @@ pub(super) fn record_counters(shards: &[ShardHandle]) {
     gauge!("redoubt_log_chunks").set(nodes.chunks_in_use as f64);
     counter!("redoubt_records_applied_total").absolute(nodes.records_applied);
     counter!("redoubt_images_written_total").absolute(nodes.images_written);
+    counter!("redoubt_images_from_log_total").absolute(nodes.images_from_log);
     counter!("redoubt_deltas_written_total").absolute(nodes.deltas_written);
     counter!("redoubt_page_jobs_stolen_total").absolute(nodes.page_jobs_stolen);
     counter!("redoubt_images_scrubbed_total").absolute(nodes.images_scrubbed);

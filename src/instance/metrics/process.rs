@@ -1,6 +1,7 @@
-//! The disk space and the memory of this process, which instances and storage nodes both report.
+//! The disk space, the memory and the compression work of this process, which instances and storage nodes both report.
 
-use metrics::gauge;
+use metrics::{counter, gauge};
+use redoubt_page::compression::CompressedData;
 use std::path::Path;
 
 /// Returns the resident size of this process.
@@ -18,5 +19,14 @@ pub(super) fn record_disk_and_memory(directory: &Path) {
     }
     if let Some(resident_kb) = resident_kb() {
         gauge!("redoubt_memory_resident_bytes").set(resident_kb as f64 * 1024.0);
+    }
+}
+
+/// Records how much this process has compressed and decompressed.
+pub(super) fn record_compression() {
+    for data in CompressedData::ALL {
+        counter!("redoubt_compressed_bytes_total", "data" => data.name()).absolute(data.compressed_bytes());
+        counter!("redoubt_decompressed_bytes_total", "data" => data.name())
+            .absolute(data.decompressed_bytes());
     }
 }

@@ -79,6 +79,8 @@ pub(crate) struct VolumeCore {
     pub(crate) segment_pages: u64,
     /// The number of pages covered by the existing protection groups.
     pub(crate) page_count: AtomicU64,
+    /// Whether records may contain compressed page images (`image_support.rs`).
+    pub(crate) accepts_compressed_images: AtomicBool,
 }
 
 /// Flags that show whether a protection group has something to send. They can be checked without consulting the writer
@@ -219,6 +221,7 @@ impl VolumeCore {
             volume,
             segment_pages,
             page_count: AtomicU64::new(groups as u64 * segment_pages),
+            accepts_compressed_images: AtomicBool::new(false),
         }
     }
 

@@ -8,11 +8,11 @@
 mod budget_pool;
 mod comparison;
 mod core;
-mod decompression;
 mod disk_full;
 mod error;
 mod follower;
 mod growth;
+mod image_support;
 mod inheritance;
 mod layout;
 mod log_tail;
@@ -33,7 +33,6 @@ mod volume;
 mod waiters;
 
 pub use comparison::{ComparedPage, MAX_COMPARED_PAGES, NotComparedReason, PageCopyComparison};
-pub use decompression::decompress;
 pub use disk_full::SpaceReclaimGuard;
 pub use error::{MetadataError, OpenError, VolumeError};
 pub use follower::{LogFollower, MAX_RECORD_RANGE_BYTES, RecordRange};

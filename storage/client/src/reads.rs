@@ -194,7 +194,7 @@ type ResponseDecoder<'a, T> = &'a dyn Fn(&[u8]) -> Option<T>;
 /// Decodes a page and verifies its checksum. The node has verified it already, but this also detects corruption in
 /// transit.
 pub(crate) fn verified_page(id: PageId, image: &[u8]) -> Option<Page> {
-    redoubt_protocol::decode_served_page(Some(id), image, crate::decompress)
+    redoubt_protocol::decode_served_page(Some(id), image, redoubt_page::compression::decompress_page)
 }
 
 /// A read in progress: the requests sent so far, and the segments that remain to be tried.

@@ -18,6 +18,7 @@ use redoubt_protocol::{
 use crate::core::VolumeCore;
 use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{AddGroupDriver, read_volume_record};
+use crate::image_support::ImageSupport;
 use crate::membership::{self, MembershipDriver};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 use crate::notices::is_notice;
@@ -107,6 +108,7 @@ struct MessageReceiverState {
     failure: Mutex<Option<String>>,
     /// Nodes that the transport has no connection to.
     unreachable_nodes: Arc<Mutex<HashSet<NodeId>>>,
+    image_support: ImageSupport,
 }
 
 impl NodeMessageReceiver {
@@ -168,9 +170,11 @@ impl NodeMessageReceiver {
 
     /// Reports that a connection to a node is established. It may be a new one, so messages in flight on an earlier
     /// connection count as lost.
-    pub fn on_connected(&self, node: NodeId) {
+    pub fn on_connected(&self, node: NodeId, accepts_compressed_images: bool) {
+        self.shared.image_support.on_connected(node, accepts_compressed_images);
         self.shared.unreachable_nodes.lock().remove(&node);
         if let Some(core) = self.shared.core.get() {
+            self.shared.image_support.update(core);
             core.set_reachable(node, true);
         }
     }
@@ -182,6 +186,7 @@ impl NodeMessageReceiver {
 
     /// Reports that there is no connection to a node.
     pub fn on_disconnected(&self, node: NodeId) {
+        self.shared.image_support.on_disconnected(node);
         self.shared.unreachable_nodes.lock().insert(node);
         if let Some(core) = self.shared.core.get() {
             core.set_reachable(node, false);
@@ -196,6 +201,7 @@ impl NodeMessageReceiver {
     pub fn tick(&self, resend: bool) {
         if let Some(core) = self.shared.core.get() {
             core.tick(resend);
+            self.shared.image_support.update(core);
         }
     }
 
@@ -321,6 +327,7 @@ impl Volume {
             panic!("a receiver serves one volume");
         }
         receiver.sync_unreachable_nodes(&core);
+        receiver.shared.image_support.update(&core);
         if let Some(reason) = receiver.failure_message() {
             core.terminate(VolumeError::Unavailable(reason));
         }

@@ -40,6 +40,13 @@ pub struct Reservation {
 }
 
 impl Reservation {
+    /// Whether the records may contain [`Op::CompressedImage`]. That needs nodes in other processes, which are all known to
+    /// understand it.
+    #[inline]
+    pub fn accepts_compressed_images(&self) -> bool {
+        self.core.accepts_compressed_images.load(Ordering::Relaxed)
+    }
+
     /// Whether a page with this LSN is still unchanged from the volume that this one was cloned from. If so, the page's
     /// next record must be a full image. The reservation includes space for that.
     #[inline]

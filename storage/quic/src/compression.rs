@@ -2,6 +2,7 @@
 //! one or two packets instead of six.
 
 use redoubt_page::PAGE_BYTES;
+use redoubt_page::compression::CompressedData;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Message, PROTOCOL_VERSION};
 
 use crate::error::LinkError;
@@ -21,11 +22,14 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
         return false;
     }
     let plain = message.to_bytes();
-    let packed = (plain.len() <= MAX_COMPRESSIBLE_BYTES).then(|| lz4_flex::block::compress(&plain));
-    let Some(packed) = packed.filter(|packed| COMPRESSED_HEADER_BYTES + packed.len() < plain.len() / 8 * 7)
-    else {
+    if plain.len() > MAX_COMPRESSIBLE_BYTES {
         return false;
-    };
+    }
+    CompressedData::Message.count_compression(plain.len());
+    let packed = lz4_flex::block::compress(&plain);
+    if COMPRESSED_HEADER_BYTES + packed.len() >= plain.len() / 8 * 7 {
+        return false;
+    }
     out.extend([PROTOCOL_VERSION, COMPRESSED_FRAME_KIND, 0, 0]);
     for length in [COMPRESSED_HEADER_BYTES - FRAME_HEADER_BYTES + packed.len(), plain.len()] {
         out.extend((length as u32).to_le_bytes());
@@ -43,6 +47,7 @@ pub(crate) fn decompress(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
     };
     let plain_bytes = u32::from_le_bytes([a, b, c, d]) as usize;
     let mut plain = vec![0; plain_bytes.min(MAX_COMPRESSIBLE_BYTES)];
+    CompressedData::Message.count_decompression(plain.len());
     match lz4_flex::block::decompress_into(packed, &mut plain) {
         Ok(bytes) if bytes == plain_bytes => Ok(plain),
         _ => Err(LinkError::ProtocolViolation("a compressed frame is damaged")),

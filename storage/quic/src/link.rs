@@ -29,6 +29,8 @@ const MAGIC: [u8; 4] = *b"RdQL";
 const MIN_VERSION_TO_RESUME_TRANSFERS: u8 = 7;
 /// The connection protocol version from which a frame may be a bundle of messages.
 const MIN_VERSION_FOR_BUNDLES: u8 = 7;
+/// The connection protocol version from which a node accepts records with compressed page images.
+const MIN_VERSION_FOR_COMPRESSED_IMAGES: u8 = 7;
 const HELLO_BYTES: usize = 32;
 /// How long a member may take to connect and identify itself.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -92,6 +94,7 @@ pub(crate) struct Link {
     checked_allowlist_version: u64,
     streams: [FramedStream; StreamKind::ALL.len()],
     pub(crate) resumes_transfers: bool,
+    pub(crate) accepts_compressed_images: bool,
 }
 
 #[derive(Default)]
@@ -118,6 +121,7 @@ impl Link {
             checked_allowlist_version: 0,
             streams: Default::default(),
             resumes_transfers: false,
+            accepts_compressed_images: false,
         }
     }
 
@@ -224,6 +228,7 @@ impl Link {
         changes.writer.uses_bundles = version >= MIN_VERSION_FOR_BUNDLES;
         changes.reader.accepts_bundles = changes.writer.uses_bundles;
         self.resumes_transfers = version >= MIN_VERSION_TO_RESUME_TRANSFERS;
+        self.accepts_compressed_images = version >= MIN_VERSION_FOR_COMPRESSED_IMAGES;
         self.state = LinkSetupState::Open;
         self.events.push_back(LinkEvent::Opened(other));
         Ok(())

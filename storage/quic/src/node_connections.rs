@@ -166,7 +166,9 @@ impl NodeConnections {
                     std::mem::take(&mut self.waiting_messages)
                         .into_iter()
                         .for_each(|message| self.send(message));
-                    receiver.on_connected(node);
+                    // All shards of a node are in one process, so any connection tells its release.
+                    let opened = self.endpoint.links.get(link);
+                    receiver.on_connected(node, opened.is_some_and(|link| link.accepts_compressed_images));
                 }
                 LinkEvent::Closed(ended) if self.dialler.disconnect(&mut self.endpoint, now) => {
                     tracing::warn!(node = node.get(), %ended, "lost storage node");

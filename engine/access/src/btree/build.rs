@@ -173,6 +173,7 @@ impl BulkBuilder {
         let page = mtr.latch(&filling.pin);
         let level = u16::try_from(level).expect("a tree has few levels");
         write_node(&mut mtr, page, right, level, high, &filling.items);
+        mtr.log_as_compressed_image(page);
         mtr.commit();
         Ok(())
     }

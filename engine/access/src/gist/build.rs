@@ -80,6 +80,7 @@ impl<'a> GistBuilder<'a> {
         let mut mtr = self.tree.pool().begin_mtr(1, 2 * PAGE_BYTES)?;
         let page = mtr.latch(pin);
         init_node(&mut mtr, page, NodeHeader::for_level(level as u16), items);
+        mtr.log_as_compressed_image(page);
         mtr.commit();
         Ok(())
     }

@@ -8,7 +8,7 @@ use redoubt_txn::{CommandId, PredicateCheckTarget, Txn, Xid};
 use crate::heap::page::{SPECIAL_BYTES, first_free_slot, has_free_space};
 use crate::heap::visibility_map::BlockToModify;
 use crate::heap::{Heap, MAX_TUPLE_BYTES};
-use crate::tuple::{Tid, init_header};
+use crate::tuple::{Tid, TupleRef, init_header};
 
 /// Options for inserting rows into a table.
 #[derive(Clone, Copy, Debug)]
@@ -73,8 +73,29 @@ impl InsertionPage<'_> {
         Tid::new(self.block, slot)
     }
 
-    fn commit(mut self, heap: &Heap) {
+    fn is_empty(&self) -> bool {
+        self.mtr.page(self.page).slot_count() == 0
+    }
+
+    fn has_room_for(&self, row: &[u8], options: InsertOptions) -> bool {
+        has_free_space(self.mtr.page(self.page), row.len(), options.fillfactor_reserve_bytes(row.len()))
+    }
+
+    /// Whether the page's first row has the same `xmin` as `row`.
+    fn was_begun_by_writer_of(&self, row: &[u8]) -> bool {
+        let xmin = |row| TupleRef::new(row).map(TupleRef::xmin);
+        self.mtr.page(self.page).item(0).is_some_and(|first| xmin(first) == xmin(row))
+    }
+
+    fn record_change(&mut self, heap: &Heap) {
         self.target.record_change(heap, &mut self.mtr, self.page);
+    }
+
+    /// `is_loaded` means that this insertion has filled the page, and that all its rows are new.
+    fn commit(mut self, is_loaded: bool) {
+        if is_loaded {
+            self.mtr.log_as_compressed_image(self.page);
+        }
         self.mtr.commit();
     }
 }
@@ -111,8 +132,10 @@ impl Heap {
         let stored = shortened.toasted_row.as_deref().unwrap_or(tuple);
         check_size(stored)?;
         let mut roomy = self.latch_page_for_insert(txn, stored.len(), options, 1, false)?;
+        let is_loaded = stored.len() > PAGE_BYTES / 2 && roomy.is_empty();
         let tid = roomy.add_row(stored);
-        roomy.commit(self);
+        roomy.record_change(self);
+        roomy.commit(is_loaded);
         Ok(tid)
     }
 
@@ -181,16 +204,18 @@ impl Heap {
             }
             check_size(tuple)?;
         }
+        let is_bulk_load =
+            tuples.iter().map(|tuple| tuple.len() + SLOT_BYTES).sum::<usize>() >= PAGE_BYTES / 2;
         let mut rest = &*tuples;
         while let Some(first) = rest.first() {
             let mut roomy = self.latch_page_for_insert(txn, first.len(), options, rest.len(), is_frozen)?;
-            let was_empty = roomy.mtr.page(roomy.page).slot_count() == 0;
+            let was_empty = roomy.is_empty();
+            // A batch usually ends within a page, which the next batch fills.
+            let has_only_new_rows =
+                was_empty || rows == MultiInsertKind::Copied || roomy.was_begun_by_writer_of(first);
             let mut bytes_left = MULTI_INSERT_MTR_BYTES;
             while let Some((tuple, behind)) = rest.split_first() {
-                let page = roomy.mtr.page(roomy.page);
-                if !has_free_space(page, tuple.len(), options.fillfactor_reserve_bytes(tuple.len()))
-                    || bytes_left < tuple.len() + REDO_OP_OVERHEAD_BYTES
-                {
+                if !roomy.has_room_for(tuple, options) || bytes_left < tuple.len() + REDO_OP_OVERHEAD_BYTES {
                     break;
                 }
                 bytes_left -= tuple.len() + REDO_OP_OVERHEAD_BYTES;
@@ -201,10 +226,11 @@ impl Heap {
                 if let Some(map) = roomy.target.visibility_map_page.as_ref().filter(|_| was_empty) {
                     self.mark_all_visible(&mut roomy.mtr, roomy.page, map, roomy.block);
                 }
-                roomy.mtr.commit();
             } else {
-                roomy.commit(self);
+                roomy.record_change(self);
             }
+            let is_full = !roomy.has_room_for(rest.first().unwrap_or(first), options);
+            roomy.commit(is_bulk_load && has_only_new_rows && is_full);
             if rows != MultiInsertKind::Copied {
                 self.record_serializable_write(txn, PredicateCheckTarget::NewRow)?;
             }

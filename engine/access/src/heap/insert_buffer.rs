@@ -11,8 +11,9 @@ use crate::heap::{Heap, InsertOptions};
 use crate::tuple::{Tid, form_tuple, init_header};
 
 /// The maximum number of buffered rows. This also bounds the memory kept for reuse, because a row's buffer is freed if
-/// the row was larger than [`TOAST_THRESHOLD_BYTES`].
-const MAX_BUFFERED_ROWS: usize = 256;
+/// the row was larger than [`TOAST_THRESHOLD_BYTES`]. Even the shortest rows fill several pages, so that most pages
+/// get all their rows from one batch.
+const MAX_BUFFERED_ROWS: usize = 1024;
 const MAX_BUFFERED_BYTES: usize = 8 * PAGE_BYTES;
 
 /// How the headers of the rows are filled in.

@@ -1,6 +1,7 @@
 //! How pages are compressed in the file cache.
 
 use parking_lot::Mutex;
+use redoubt_page::compression::{self, CompressedData, ZSTD_LEVEL};
 use redoubt_page::{PAGE_BYTES, Page};
 use zstd::bulk::Compressor;
 use zstd::zstd_safe::CParameter;
@@ -8,9 +9,6 @@ use zstd::zstd_safe::CParameter;
 use super::files::slots_per_block_for;
 use crate::kinds;
 
-/// The zstd compression level. It is the fastest level that can compress text and digits even if they contain no
-/// repeated sequences.
-const ZSTD_LEVEL: i32 = 1;
 /// A zstd level without Huffman coding. B-tree nodes often do not need that coding, and decompress a third faster
 /// without it.
 const FAST_ZSTD_LEVEL: i32 = -1;
@@ -37,6 +35,7 @@ impl Codec {
     }
 
     pub(super) fn compress(self, page: &Page) -> Option<Vec<u8>> {
+        CompressedData::FileCache.count_compression(PAGE_BYTES);
         if self == Self::Lz4 {
             return Some(lz4_flex::block::compress(page.bytes()));
         }
@@ -55,7 +54,7 @@ impl Codec {
     pub(super) fn decompress(self, compressed: &[u8], page: &mut [u8; PAGE_BYTES]) -> Option<usize> {
         match self {
             Self::Lz4 => lz4_flex::block::decompress_into(compressed, page).ok(),
-            Self::Zstd => redoubt_client::decompress(compressed, page),
+            Self::Zstd => compression::decompress(compressed, page),
         }
     }
 }

@@ -14,6 +14,7 @@ use std::os::unix::fs::FileExt;
 
 use lz4_flex::block::{compress_with_dict, decompress_into_with_dict};
 use redoubt_crypto::{Cipher, ScratchFile, TRAILER_BYTES};
+use redoubt_page::compression::CompressedData;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
@@ -133,6 +134,7 @@ impl SlotFile {
         let (header, rest) = bytes.split_first_chunk()?;
         let (codec, length) = Codec::from_header(u16::from_le_bytes(*header));
         let (compressed, mut page) = (rest.get(..length)?, Box::new([0; PAGE_BYTES]));
+        CompressedData::FileCache.count_decompression(PAGE_BYTES);
         match dictionary {
             Some(stored) => decompress_into_with_dict(compressed, &mut *page, stored.bytes()).ok()?,
             None => codec.decompress(compressed, &mut page)?,
@@ -195,6 +197,7 @@ impl CacheFiles {
     /// `None` if the difference does not fit, or if the older version would have to be read from disk.
     pub(super) fn write_patch(&self, slot: CacheSlot, page: &Page) -> Option<io::Result<()>> {
         let stored = self.read_base_page(slot, page.page_id(), read_from_os_cache)?;
+        CompressedData::FileCache.count_compression(PAGE_BYTES);
         self.patches.write_compressed(slot, Codec::Lz4, &compress_with_dict(page.bytes(), stored.bytes()))
     }
 

@@ -6,6 +6,7 @@ mod corruption;
 mod draining;
 mod failures;
 mod gossip;
+mod loads;
 mod many_groups;
 #[allow(dead_code)] // Shared with the tests of another crate, which use more of it.
 #[path = "../../../embedded/tests/cluster/model.rs"]
