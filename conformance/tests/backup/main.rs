@@ -8,6 +8,7 @@ mod branches;
 mod clocks;
 mod clones;
 mod faults;
+mod loads;
 mod managed_branches;
 mod merging;
 mod operating;

@@ -7,6 +7,7 @@
 //! 12  the content, as one zstd frame; in version 2, encrypted under the master key and bound to the name
 //! ```
 
+mod compression;
 mod conditional;
 mod deletion;
 mod downloads;
@@ -46,7 +47,6 @@ pub use deletion::destroy_archive;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
-const MAX_CONTENT_BYTES: u64 = 64 << 20;
 /// The space that the archive leaves free on its file system, which the volume may share. Capped at a sixteenth of a
 /// small file system.
 const MIN_FREE_BYTES: u64 = 256 << 20;
@@ -326,7 +326,8 @@ impl Store {
         name: &ArchiveObjectName,
         content: &[u8],
     ) -> Result<u64> {
-        let packed = zstd::bulk::compress(content, 1).map_err(|error| self.location.store_error(error))?;
+        let packed =
+            compression::compress(name.kind, content).map_err(|error| self.location.store_error(error))?;
         let path = name.to_string();
         let (magic, stored) = match redoubt_crypto::is_encryption_enabled() {
             true => (ENCRYPTED_MAGIC, self.keys()?.encrypt(path.as_bytes(), &packed)),
@@ -375,18 +376,7 @@ impl Store {
         };
         let decrypted = object.starts_with(ENCRYPTED_MAGIC).then(decrypt).transpose()?;
         let packed = decrypted.as_deref().unwrap_or(stored);
-        let content_bytes = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0);
-        // Objects of these kinds grow with the size of the volume.
-        let most_bytes = if matches!(
-            name.kind,
-            ObjectKind::BaseImageIndex | ObjectKind::BaseBackup | ObjectKind::SavedListing
-        ) {
-            32 * MAX_CONTENT_BYTES
-        } else {
-            MAX_CONTENT_BYTES
-        };
-        zstd::bulk::decompress(packed, content_bytes.min(most_bytes) as usize)
-            .map_err(|error| damaged_object_error(name, error))
+        compression::decompress(name.kind, packed).map_err(|error| damaged_object_error(name, error))
     }
 
     pub(crate) fn get_json<T: DeserializeOwned>(&self, name: &ArchiveObjectName) -> Result<T> {
