@@ -3,12 +3,17 @@
 use redoubt_interrupts::memory::without_memory_accounting;
 use redoubt_page::{MAX_IMAGE_FRAME_BYTES, Op, PAGE_BYTES, compress_image};
 
-use super::{LatchHandle, Mtr};
+use super::{LatchHandle, Mtr, last_appended_lsn};
 
 /// A page with more free space than this keeps its ordinary record, which is short.
 const MAX_FREE_BYTES: usize = PAGE_BYTES / 4 * 3;
 /// The encoded size of a compressed image without its frame: the tag, the kind, the checksum and the frame's length.
 const IMAGE_OVERHEAD_BYTES: usize = 1 + 1 + 4 + 2;
+/// A shorter frame is not logged while more than [`MAX_UNDURABLE_RECORDS`] wait for a quorum. Back-pressure counts the
+/// log's bytes, so it would let gigabytes of such pages pile up, and none of them can be evicted.
+const SHORT_FRAME_BYTES: usize = PAGE_BYTES / 4;
+/// A load logs about three records for each page, so this is some 20 MB of pages.
+const MAX_UNDURABLE_RECORDS: u64 = 8192;
 
 impl Mtr<'_> {
     /// Replaces the page's record with a compressed image, which the nodes store without opening it. Does nothing unless
@@ -35,6 +40,11 @@ impl Mtr<'_> {
         // All sessions share the compressor's memory.
         let image = without_memory_accounting(|| compress_image(self.page(page), buffer));
         let Some(image @ Op::CompressedImage { frame, .. }) = image else { return };
+        if frame.len() < SHORT_FRAME_BYTES
+            && last_appended_lsn().get().saturating_sub(self.pool.vdl().get()) > MAX_UNDURABLE_RECORDS
+        {
+            return;
+        }
         let ops = &mut self.changes[change].ops;
         let other_bytes = self.operation_bytes - ops.len_bytes();
         if other_bytes + IMAGE_OVERHEAD_BYTES + frame.len() <= self.reserved_bytes {
