@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use redoubt_page::{Lsn, records};
+use redoubt_page::{Lsn, record_summaries, records};
 
 use crate::catalog::ArchiveCatalog;
 use crate::error::{Result, damaged_object_error};
@@ -86,15 +86,23 @@ pub(crate) struct MergedLogObject {
     pub(crate) source_end_lsns_and_times: Vec<(u64, i64)>,
 }
 
-/// Merges the consecutive log objects in `run`. If they are too large together, merges only the first ones.
+/// Merges the consecutive log objects in `run`. Merges only the first ones if they are too large together, or if the
+/// first compressed page image follows them.
 pub(crate) fn merge(store: &Store, run: &[ArchiveObjectName], level: u64) -> Result<MergedLogObject> {
     let (after, mut records, mut source_end_points) = (run[0].after_lsn, Vec::new(), Vec::new());
-    let mut name = ArchiveObjectName { upto_lsn: after, ..run[0] };
+    let (mut name, mut has_images) = (ArchiveObjectName { upto_lsn: after, ..run[0] }, false);
     for (log, read) in run
         .iter()
         .zip(parallel_map(run, |log| Ok((store.get(log)?, unmerged_end_lsns_and_times(store, log)?))))
     {
         let (content, own_ends) = read?;
+        if !has_images && record_summaries(&content).any(|record| record.is_compressed_image) {
+            // Release 0.6.0 refuses a whole object with such a record, and must still restore the log before an upgrade.
+            if !records.is_empty() {
+                break;
+            }
+            has_images = true;
+        }
         records_above_lsn(log, &content, name.upto_lsn)?
             .iter()
             .for_each(|record| records.extend_from_slice(record.bytes()));
@@ -141,7 +149,44 @@ pub(crate) fn extract_original_log_object(
 
 #[cfg(test)]
 mod tests {
+    use redoubt_page::{Op, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader, encode_record};
+
     use super::*;
+
+    #[test]
+    fn a_merge_ends_before_the_first_compressed_image() -> Result<()> {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Store::create(dir.path().to_owned().into())?;
+        let image = Op::CompressedImage { kind: PageKind::new(1), checksum: 0, frame: b"never opened" };
+        let mut run = Vec::new();
+        for (lsn, op) in (1..).zip([&Op::Compact, &Op::Compact, &image, &Op::Compact, &image]) {
+            let (after_lsn, lsn) = (Lsn::new(lsn - 1), Lsn::new(lsn));
+            let header = RecordHeader {
+                lsn,
+                page_id: PageId::new(1),
+                pg: PgId::new(0),
+                prev_pg_lsn: after_lsn,
+                prev_page_lsn: after_lsn,
+                prev_volume_lsn: after_lsn,
+                flags: RecordFlags::CPL,
+            };
+            let (mut ops, mut content) = (OpsBuf::new(), Vec::new());
+            ops.push(op);
+            encode_record(&header, ops.as_bytes(), &mut content);
+            let name = ArchiveObjectName {
+                kind: ObjectKind::Log,
+                after_lsn,
+                upto_lsn: lsn,
+                time: Time(1),
+                ..ArchiveObjectName::default()
+            };
+            store.put(&name, &content)?;
+            run.push(name);
+        }
+        assert_eq!(merge(&store, &run, 1)?.name.upto_lsn, Lsn::new(2));
+        assert_eq!(merge(&store, &run[2..], 1)?.name.upto_lsn, Lsn::new(5));
+        Ok(())
+    }
 
     #[test]
     fn merging_bounds_the_object_count_and_leaves_no_hole() {
