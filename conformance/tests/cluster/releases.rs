@@ -58,6 +58,19 @@ fn check_documents(mut client: Client) {
     (1..=20).for_each(|n| client.assert_result(&format!("SELECT count(*) FROM v WHERE j = '[{n}]'"), "1"));
 }
 
+/// Goes back to the restore point `before` with the old binary, as the manual describes.
+fn check_old_release_restores_its_log(old: &Path, dir: &Path) {
+    let (restored, port) = (dir.with_file_name("restored"), unused_port());
+    let mut restore = Command::new(old);
+    command_output(restore.args(["restore", "--name", "before", "--from"]).arg(dir).arg("-D").arg(&restored))
+        .expect("restored");
+    let mut command = Command::new(old);
+    command.args(Server::command(&restored, port, &[]).get_args());
+    let server = Server::start_from_command(command, &restored, port);
+    check_documents(Client::connect(port));
+    assert_eq!(server.stop(), Some(0));
+}
+
 #[test]
 fn every_process_layout_upgrades_from_the_last_release_under_load() {
     let Some(old) = last_release_binary() else { return };
@@ -76,6 +89,7 @@ fn every_process_layout_upgrades_from_the_last_release_under_load() {
         ]);
         let server = Server::start_from_command(command, &dir, port);
         server.psql(CREATE_DOCUMENTS_SQL);
+        server.psql("SELECT pg_create_restore_point('before')");
         let ctl = |words: &[&str]| {
             command_output(Command::new(redoubt_binary()).arg("ctl").args(words).arg("-D").arg(&dir))
         };
@@ -84,8 +98,12 @@ fn every_process_layout_upgrades_from_the_last_release_under_load() {
             ctl(&["upgrade"]).unwrap_or_else(|error| error)
         }));
         check_documents(Client::connect(port + readers_offset));
+        // With separate nodes, this logs compressed page images, which the old release cannot read.
+        server.psql("CREATE TABLE loaded AS SELECT md5(n::text) FROM generate_series(1, 50000) n");
+        server.psql("SELECT pg_switch_wal()");
         ctl(&["backup", "drill"]).expect("the archive is whole");
         server.assert_integrity();
+        check_old_release_restores_its_log(&old, &dir);
         install_binary(&old, &binary);
         if has_current_format(&old) {
             server.psql("DROP TABLE t");
