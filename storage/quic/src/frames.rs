@@ -3,9 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use redoubt_protocol::{
-    Bundler, FRAME_HEADER_BYTES, Message, SharedBytes, body_length, decode_frame, is_bundle,
-};
+use redoubt_protocol::{Bundler, FRAME_HEADER_BYTES, Message, body_length, decode_frame, is_bundle};
 
 use crate::batch_compression::decompress_append;
 use crate::compression::{compress, decompress};
@@ -137,7 +135,9 @@ impl FrameReader {
 mod tests {
     use super::*;
     use redoubt_page::PgId;
-    use redoubt_protocol::{Address, PROTOCOL_VERSION, PageReply, RequestId, SegmentId, StatusRequest};
+    use redoubt_protocol::{
+        Address, PROTOCOL_VERSION, PageReply, RequestId, SegmentId, SharedBytes, StatusRequest,
+    };
 
     fn sample_address() -> Address {
         Address { pg: PgId::new(1), segment: SegmentId::new(2) }
