@@ -16,10 +16,7 @@ impl ArchiveSession<'_> {
         limits: &ArchiveLimits,
     ) -> Result<()> {
         let wants_full = |one: &PendingRequest| matches!(one.request, ArchiveRequest::FullBase);
-        let has_full_begun = self
-            .backup
-            .as_ref()
-            .is_some_and(|copying| copying.name.parent_backup.is_none() && copying.name.part > 0);
+        let has_full_begun = self.backup.as_ref().is_some_and(|copying| copying.name.parent_backup.is_none());
         if self.restore_window_start.is_none() || requests.iter().any(wants_full) {
             self.begin_full_backup()?;
         } else if requests.iter().any(|one| one.request.is_base_backup()) {
