@@ -31,6 +31,8 @@ const LAST_WRITER_TOKEN_KEY: &str = "file-cache";
 const MAX_INDEX_BYTES_PER_BLOCK: u64 = 4 * 160;
 /// By default, the index takes at most `redoubt.memory_limit`, or else the machine's memory, divided by this.
 const INDEX_MEMORY_DIVISOR: u64 = 8;
+/// Stands for the machine's memory if the system does not report it.
+const ASSUMED_MEMORY_BYTES: u64 = 4 << 30;
 /// A file cache up to this size is assumed to fit in memory.
 const MAX_CACHE_BYTES_ASSUMED_IN_RAM: u64 = 64 << 20;
 /// The interval between saves of the file cache's index starts at one second, and grows by a second for each this many
@@ -144,6 +146,7 @@ fn usable_disk_bytes(directory: &Path, own: &[PathBuf]) -> io::Result<u64> {
 
 /// Returns a tenth of the disk space, or less if the index of such a cache could take too much memory.
 fn default_capacity_bytes(disk_bytes: u64, memory_bytes: u64) -> u64 {
+    let memory_bytes = if memory_bytes == 0 { ASSUMED_MEMORY_BYTES } else { memory_bytes };
     let block_bytes = CacheFiles::BLOCK_BYTES.iter().sum::<usize>() as u64;
     (memory_bytes / INDEX_MEMORY_DIVISOR / MAX_INDEX_BYTES_PER_BLOCK * block_bytes).min(disk_bytes / 10)
 }
@@ -306,7 +309,8 @@ mod tests {
 
     #[test]
     fn the_default_size_follows_the_disk_and_the_memory() {
-        for (disk_gb, memory_gb, expected_gb) in [(100, 16, 10), (4000, 2, 3), (4000, 101, 181)] {
+        for (disk_gb, memory_gb, expected_gb) in [(100, 16, 10), (4000, 2, 3), (4000, 101, 181), (4000, 0, 7)]
+        {
             assert_eq!(default_capacity_bytes(disk_gb << 30, memory_gb << 30) >> 30, expected_gb);
         }
     }

@@ -12,7 +12,7 @@ const IMAGE_OVERHEAD_BYTES: usize = 1 + 1 + 4 + 2;
 /// A shorter frame is not logged while more than [`MAX_UNDURABLE_RECORDS`] wait for a quorum. Back-pressure counts the
 /// log's bytes, so it would let gigabytes of such pages pile up, and none of them can be evicted.
 const SHORT_FRAME_BYTES: usize = PAGE_BYTES / 4;
-/// A load logs about three records for each page, so this is some 20 MB of pages.
+/// A load logs one to three records for each page, so this is 20 to 64 MB of pages.
 const MAX_UNDURABLE_RECORDS: u64 = 8192;
 
 impl Mtr<'_> {
