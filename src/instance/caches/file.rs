@@ -38,7 +38,7 @@ const MAX_CACHE_BYTES_ASSUMED_IN_RAM: u64 = 64 << 20;
 /// The interval between saves of the file cache's index starts at one second, and grows by a second for each this many
 /// cached pages. Saves thus write at most 240 kB per second.
 const PAGES_PER_EXTRA_SAVE_INTERVAL_SECOND: usize = 10_000;
-/// How often the disk space of the file cache's free blocks is released by punching holes, however large the cache is.
+/// How often the file cache considers punching holes for its free blocks, however large the cache is.
 const PUNCH_HOLES_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stopping server waits for the last save of the file cache's index.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -197,6 +197,24 @@ pub(crate) fn changes_since(volume: &Volume, mut after: Lsn) -> Option<ChangedPa
     (after == end).then_some(changes)
 }
 
+/// Decides when holes are punched. That locks the file against all sessions, and a busy cache soon reuses its free blocks.
+#[derive(Default)]
+struct HoleSchedule {
+    /// The most pages that the cache has held since holes were last due.
+    peak_pages: usize,
+    write_count: u64,
+}
+
+impl HoleSchedule {
+    /// Whether nothing has been written since the last call, or the cache has lost a sixteenth of its pages.
+    fn is_due(&mut self, pages: usize, write_count: u64) -> bool {
+        let is_idle = std::mem::replace(&mut self.write_count, write_count) == write_count;
+        let is_due = is_idle || pages < self.peak_pages - self.peak_pages / 16;
+        self.peak_pages = if is_due { pages } else { pages.max(self.peak_pages) };
+        is_due
+    }
+}
+
 struct IndexSaver {
     pool: BufferPool,
     writer_volume: Arc<OnceLock<Volume>>,
@@ -223,7 +241,7 @@ impl IndexSaver {
 
     fn run(mut self, stop: &mpsc::Receiver<mpsc::Sender<()>>) {
         let (mut saved, mut pause, mut was_failing) = (None, Duration::ZERO, false);
-        let mut ticks_since_save = usize::MAX;
+        let (mut ticks_since_save, mut hole_schedule) = (usize::MAX, HoleSchedule::default());
         loop {
             let stopping = stop.recv_timeout(pause);
             let stats = self.pool.stats();
@@ -242,7 +260,9 @@ impl IndexSaver {
             if is_last {
                 return;
             }
-            self.punch_holes();
+            if hole_schedule.is_due(stats.file_cache_pages, stats.file_cache_writes) {
+                self.punch_holes();
+            }
             self.update_cache_exceeds_memory_flag(stats.cached_pages);
             (pause, ticks_since_save) = (PUNCH_HOLES_INTERVAL, ticks_since_save.saturating_add(1));
         }
@@ -306,6 +326,16 @@ fn save_file_cache_token(log: &LogFollower, token: u64) -> Result<u64, redoubt_c
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_busy_cache_gets_holes_only_when_it_shrinks() {
+        let mut schedule = HoleSchedule::default();
+        for (pages, write_count, is_due) in
+            [(1600, 1, false), (1550, 2, false), (1499, 3, true), (1450, 4, false), (1450, 4, true)]
+        {
+            assert_eq!(schedule.is_due(pages, write_count), is_due, "{pages} {write_count}");
+        }
+    }
 
     #[test]
     fn the_default_size_follows_the_disk_and_the_memory() {
