@@ -265,4 +265,5 @@ many-groups:
 # Without a seed: a range that takes a minute or two.
 SEEDS ?= 0..200
 sim:
+	$(if $(SEED),,tools/quick-cargo test --package redoubt-protocol --features loom --lib loom_)
 	cargo run --release --package redoubt-sim -- $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))

@@ -24,6 +24,7 @@ use crate::log_tail::LogTail;
 use crate::membership::{MembershipDriver, UnreachableNodes};
 use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::read_lease::LeaseConfirmation;
+use crate::read_routes::ReadRoutes;
 use crate::reads::ReadTracker;
 use crate::throttle::{ThrottleDriver, unlock_and_notify};
 use crate::transport::Transport;
@@ -47,6 +48,7 @@ pub(crate) struct VolumeCore {
     pub(crate) metadata: Arc<dyn MetadataStore>,
     pub(crate) waiters: VdlWaiters,
     pub(crate) reads: ReadTracker,
+    pub(crate) read_routes: Arc<ReadRoutes>,
     pub(crate) lease_confirmation: LeaseConfirmation,
     pub(crate) write_state: Mutex<WriteState>,
     pub(crate) budget_pool: AppendBudgetPool,
@@ -95,6 +97,8 @@ struct GroupPendingSendFlags {
 /// The writer state machine, and the groups that have something to send.
 pub(crate) struct WriteState {
     pub(crate) writer: WriterCore,
+    /// The same as [`VolumeCore::read_routes`].
+    pub(crate) read_routes: Arc<ReadRoutes>,
     /// The append budgets (log capacity for one mini-transaction each) that were reserved in advance.
     /// [`VolumeCore::budget_pool`] counts how many are still available.
     pub(crate) reserved_append_budgets: Vec<AppendBudget>,
@@ -167,6 +171,7 @@ impl WriteState {
             }
         }
         self.mark_group_dirty(pg, true);
+        self.publish_read_routes();
     }
 }
 
@@ -183,6 +188,7 @@ impl VolumeCore {
         let mut writing = WriteState {
             throttle: ThrottleDriver::new(writer.max_unacked_bytes()),
             writer,
+            read_routes: Arc::default(),
             reserved_append_budgets: Vec::new(),
             nodes_by_segment: BTreeMap::new(),
             dirty_groups: VecDeque::new(),
@@ -203,6 +209,7 @@ impl VolumeCore {
             metadata,
             waiters: VdlWaiters::new(vdl),
             reads: ReadTracker::default(),
+            read_routes: Arc::clone(&writing.read_routes),
             lease_confirmation: LeaseConfirmation::new(),
             write_state: Mutex::new(writing),
             budget_pool: AppendBudgetPool::default(),
@@ -327,6 +334,7 @@ impl VolumeCore {
                 }
             }
         }
+        writing.publish_read_routes();
         drop(writing);
         // Also notify after a disconnect, because another segment may have to replace this one in the leading quorum.
         self.notify_transport();
@@ -403,6 +411,7 @@ impl VolumeCore {
                 }
             }
         }
+        writing.publish_read_routes();
         let after = (writing.writer.vdl(), writing.writer.unacked_bytes());
         if after.0 > before.0 {
             writing.disk_full.full_since = None;

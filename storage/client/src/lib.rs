@@ -24,6 +24,7 @@ mod placement;
 mod ranges;
 mod read_lease;
 mod read_only;
+mod read_routes;
 mod reads;
 mod staging;
 mod startup;

@@ -248,6 +248,7 @@ impl VolumeCore {
                     .for_each(drop);
             }
         }
+        writing.publish_read_routes();
         drop((writing, machine));
         if !outputs.is_empty() {
             outputs.into_iter().for_each(|output| handle_output(output, &*self.transport));

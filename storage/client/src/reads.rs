@@ -435,43 +435,19 @@ impl PageSource for VolumeCore {
 
     fn membership_of(&self, page: PageId) -> Option<Arc<Membership>> {
         let pg = redoubt_page::PgId::new((page.get() / self.segment_pages) as u32);
-        self.write_state.lock().writer.membership(pg).cloned()
+        self.read_routes.get(pg).map(|route| Arc::clone(route.membership()))
     }
 
     fn plan_read(&self, page: PageId, at: Lsn, stripe: u64) -> Result<ReadPlan, VolumeError> {
         if let Some(error) = self.waiters.terminal_error() {
             return Err(error);
         }
-        let writing = self.write_state.lock();
+        // The writer advances the groups' tails before VDL. So after this load, the route's tail belongs to a VDL that is
+        // not below `at` (rule 14 of the protocol).
+        assert!(at <= self.waiters.vdl(), "page {page} is read at {at}, which is not durable");
         let pg = redoubt_page::PgId::new((page.get() / self.segment_pages) as u32);
-        let writer = &writing.writer;
-        let Some(pg_tail) = writer.pg_tail(pg) else {
-            return Err(VolumeError::Unavailable(format!("page {page} lies beyond the volume's end")));
-        };
-        assert!(at <= writer.vdl(), "page {page} is read at {at}, which is not durable");
-        let needed = pg_tail.min(at);
-        let mut views: Vec<_> = writer.segments(pg).collect();
-        // Segments known to be complete come first, but the rest may still be tried. Equally good segments alternate by
-        // stripe.
-        let is_tail =
-            |segment| writer.membership(pg).is_some_and(|members| !members.is_full_segment(segment));
-        let is_away = |segment| {
-            writing.nodes_by_segment.get(&segment).is_none_or(|node| writing.unreachable_nodes.contains(node))
-        };
-        let equals = rank_and_rotate(&mut views, stripe, |view| {
-            (
-                (!view.is_connected_and_current).then(|| is_away(view.segment)),
-                is_tail(view.segment),
-                view.scl < needed,
-            )
-        });
-        let targets = views.iter().filter_map(|view| {
-            let address = Address { pg, segment: view.segment };
-            let node = *writing.nodes_by_segment.get(&view.segment)?;
-            Some((address, node, writer.epochs(address)?))
-        });
-        let targets: Vec<_> = targets.collect();
-        Ok(ReadPlan { preferred_target_count: equals.min(targets.len()), target_segments: targets, pg_tail })
+        let plan = self.read_routes.plan_read(pg, at, stripe);
+        plan.ok_or_else(|| VolumeError::Unavailable(format!("page {page} lies beyond the volume's end")))
     }
 }
 

@@ -118,6 +118,6 @@ pub use wire::{
 };
 pub use writer::{
     AppendBudget, AppendedMtr, DeferEncodingFn, InitialGroupState, LSN_ALLOCATION_LIMIT, LazyBatch,
-    MIN_UNACKED_LIMIT_BYTES, NewRecord, OutgoingMessage, SegmentView, SegmentsWithDueMessages, SendPacing,
-    StagedRecord, UnencodedBatch, WriterCore, WriterEvent, WriterStart,
+    MIN_UNACKED_LIMIT_BYTES, NewRecord, OutgoingMessage, ReadCandidate, ReadRoute, SegmentView,
+    SegmentsWithDueMessages, SendPacing, StagedRecord, UnencodedBatch, WriterCore, WriterEvent, WriterStart,
 };

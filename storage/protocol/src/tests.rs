@@ -15,6 +15,7 @@ mod image_tables;
 mod loss_tables;
 mod membership_tables;
 mod quorum_tables;
+mod read_route_tables;
 mod recovery_tables;
 mod rng;
 mod scenarios;

@@ -4,7 +4,7 @@
 //! Sending is pull-based: a connection with capacity polls for the next message, so a batch keeps filling until it is
 //! actually sent and no timer is needed.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_RECORD_HEADER_BYTES, PageId, PgId, RecordFlags, RecordHeader};
@@ -22,12 +22,15 @@ mod batches;
 mod group;
 mod link;
 mod quiescence;
+mod read_route;
 mod sending;
 
 pub use appending::{AppendBudget, AppendedMtr, NewRecord, StagedRecord};
 pub use batches::{DeferEncodingFn, LazyBatch, OutgoingMessage, UnencodedBatch};
 use group::ProtectionGroupState;
 pub use positions::SegmentView;
+use read_route::PublishedLsn;
+pub use read_route::{ReadCandidate, ReadRoute};
 pub use sending::SegmentsWithDueMessages;
 
 /// The default limit on how many LSNs a writer may allocate beyond the durable end of the log (SIGMOD 2017, section
@@ -149,6 +152,7 @@ pub struct WriterCore {
     read_floor: Lsn,
     groups: Vec<ProtectionGroupState>,
     active_groups: Vec<PgId>,
+    groups_with_changed_route: BTreeSet<PgId>,
     /// The records above VDL, in LSN order.
     runs_above_vdl: VecDeque<MtrGroupRecords>,
     /// How many of the oldest entries in `runs` (runs of consecutive LSNs) are at or below VCL.
@@ -191,6 +195,7 @@ impl WriterCore {
             vcl: start.vdl,
             vdl: start.vdl,
             read_floor: start.read_floor,
+            groups_with_changed_route: (0..).map(PgId::new).take(groups.len()).collect(),
             groups: groups.collect(),
             active_groups: Vec::new(),
             history: start.history,
@@ -249,6 +254,7 @@ impl WriterCore {
     /// Reports that a connection to a segment is established. The writer first queries the segment's epochs and SCL,
     /// then brings the segment up to date.
     pub fn on_connected(&mut self, to: Address) {
+        self.mark_read_route_changed(to.pg);
         if let Some(group) = self.activate_group(to.pg) {
             group.on_connected(to.segment);
         }
@@ -256,6 +262,7 @@ impl WriterCore {
 
     /// Reports that the connection to a segment is lost, along with any messages in flight.
     pub fn on_disconnected(&mut self, to: Address) {
+        self.mark_read_route_changed(to.pg);
         if let Some(group) = self.groups.get_mut(to.pg.get() as usize) {
             group.on_disconnected(to.segment);
             group.drop_acked_batches(self.max_straggler_bytes);
@@ -266,8 +273,11 @@ impl WriterCore {
     #[inline]
     pub fn on_message(&mut self, message: &Message) -> WriterEvent {
         self.activate_group(message.address().pg);
+        if let Message::AppendAck(m) = message {
+            return self.on_ack(m);
+        }
+        self.mark_read_route_changed(message.address().pg);
         match message {
-            Message::AppendAck(m) => self.on_ack(m),
             Message::Rejected(m) => self.on_rejected(m),
             Message::Status(m) => self.on_status(m),
             Message::HistoryWritten(m) => self.on_history_written(m),
@@ -391,6 +401,7 @@ impl WriterCore {
         assert!(!self.geometry.page_range_of_group(pg).is_empty(), "{pg} would hold no page");
         self.groups
             .push(ProtectionGroupState::open(pg, InitialGroupState { membership, tail_lsn: Lsn::ZERO }));
+        self.mark_read_route_changed(pg);
         pg
     }
 
@@ -402,6 +413,7 @@ impl WriterCore {
     /// Panics if the group does not exist.
     pub fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.activate_group(pg).expect("the group exists").change_membership(membership);
+        self.mark_read_route_changed(pg);
     }
 
     /// Starts repairing a protection group by switching to `membership`, which is already in the metadata store. This
@@ -409,12 +421,14 @@ impl WriterCore {
     /// new one (README, rule 20).
     pub(crate) fn begin_membership_repair(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.activate_group(pg).expect("the group exists").begin_membership_repair(membership);
+        self.mark_read_route_changed(pg);
     }
 
     /// Replaces a group's membership at once, without a membership change. This is only allowed before the writer has
     /// sent anything. The segments must then be reported as connected again.
     pub(crate) fn reset_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.groups[pg.get() as usize].reset_membership(membership);
+        self.mark_read_route_changed(pg);
     }
 
     /// Registers a membership that is about to be written to the metadata store, or `None` if the change was abandoned.

@@ -92,7 +92,7 @@ fn ack(core: &mut WriterCore, segment: u64, scl: u64) -> WriterEvent {
     }))
 }
 
-fn ack_from_segments(core: &mut WriterCore, segments: core::ops::RangeInclusive<u64>, scl: u64) {
+pub(super) fn ack_from_segments(core: &mut WriterCore, segments: core::ops::RangeInclusive<u64>, scl: u64) {
     segments.for_each(|s| _ = ack(core, s, scl));
 }
 

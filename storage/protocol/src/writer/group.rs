@@ -23,7 +23,7 @@ pub(super) struct ProtectionGroupState {
     /// While a group that has lost its write quorum is being repaired: the quorum of surviving segments that must store
     /// the new membership before it takes effect.
     repair_quorum: Option<QuorumSet>,
-    segment_links: Vec<SegmentLink>,
+    pub(super) segment_links: Vec<SegmentLink>,
     /// The records that have not been sent yet.
     open_batch: OpenBatch,
     /// The batches that may still have to be sent to some segment, oldest first.
@@ -37,7 +37,7 @@ pub(super) struct ProtectionGroupState {
     last_lsn: Lsn,
     pgcl: Lsn,
     /// The group's last record at or below VDL.
-    tail_lsn: Lsn,
+    pub(super) tail_lsn: PublishedLsn,
     /// An LSN range, exclusive at both ends, in which the group has no record. A new read floor within this range need
     /// not be sent to the group's segments.
     empty_lsn_range: (Lsn, Lsn),
@@ -62,7 +62,7 @@ impl ProtectionGroupState {
             acked_batch_bytes: 0,
             last_lsn: start.tail_lsn,
             pgcl: start.tail_lsn,
-            tail_lsn: start.tail_lsn,
+            tail_lsn: PublishedLsn::new(start.tail_lsn),
             empty_lsn_range: (Lsn::ZERO, Lsn::ZERO),
             is_active: false,
         }
@@ -77,12 +77,12 @@ impl ProtectionGroupState {
     }
 
     pub(super) fn tail_lsn(&self) -> Lsn {
-        self.tail_lsn
+        self.tail_lsn.get()
     }
 
     pub(super) fn set_tail_lsn(&mut self, tail: Lsn) {
-        assert!(tail > self.tail_lsn && tail <= self.pgcl, "tail {tail} is out of order");
-        self.tail_lsn = tail;
+        assert!(tail > self.tail_lsn.get() && tail <= self.pgcl, "tail {tail} is out of order");
+        self.tail_lsn.set(tail);
     }
 
     pub(super) fn membership(&self) -> &Arc<Membership> {
@@ -243,7 +243,7 @@ impl ProtectionGroupState {
         let batch = self.next_batch(at, context.defer_encoding);
         let link = &mut self.segment_links[at];
         // A damaged segment would take this tail for all that it needs (README, rule 31).
-        link.must_send_vdl_and_read_floor &= !link.is_damaged || link.scl <= self.tail_lsn;
+        link.must_send_vdl_and_read_floor &= !link.is_damaged || link.scl <= self.tail_lsn.get();
         if batch.is_none() && !link.must_send_vdl_and_read_floor {
             if core::mem::take(&mut link.must_query_vdl_and_read_floor) {
                 let question = Message::StatusRequest(StatusRequest { to, request: context.request });
@@ -257,7 +257,7 @@ impl ProtectionGroupState {
             to,
             epochs: Epochs { volume: context.volume_epoch, membership: link.membership_epoch },
             vdl: context.vdl,
-            pg_tail: self.tail_lsn,
+            pg_tail: self.tail_lsn.get(),
             read_floor: context.read_floor,
             batch: None,
         };
@@ -382,7 +382,7 @@ impl ProtectionGroupState {
     #[inline]
     pub(super) fn update_scl(&mut self, segment: SegmentId, scl: Lsn) {
         if let Some(link) = self.link(segment) {
-            link.scl = link.scl.max(scl);
+            link.raise_scl(scl);
         }
     }
 

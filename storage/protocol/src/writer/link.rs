@@ -40,6 +40,8 @@ pub(super) struct SegmentLink {
     pub(super) state: LinkState,
     /// The highest SCL that the segment has acknowledged under this writer's epoch.
     pub(super) scl: Lsn,
+    /// A copy of `scl` for the group's read routes.
+    pub(super) published_scl: PublishedLsn,
     /// The group's PGCL when the segment last began to accept records.
     pub(super) pgcl_when_ready: Lsn,
     /// The newest membership epoch that the segment has reported as durable.
@@ -71,6 +73,7 @@ impl SegmentLink {
             node: member.node,
             state: LinkState::Down,
             scl: Lsn::ZERO,
+            published_scl: PublishedLsn::new(Lsn::ZERO),
             pgcl_when_ready: Lsn::ZERO,
             membership_epoch,
             next_batch_seq: 0,
@@ -82,6 +85,12 @@ impl SegmentLink {
             is_in_fastest_quorum: true,
             scl_at_last_tick: None,
         }
+    }
+
+    #[inline]
+    pub(super) fn raise_scl(&mut self, scl: Lsn) {
+        self.scl = self.scl.max(scl);
+        self.published_scl.set(self.scl);
     }
 
     #[inline]
