@@ -142,6 +142,13 @@ impl MemVolume {
         self.inner.state.lock().log.len()
     }
 
+    /// Returns the encoded records above `lsn`, as a reader gets them.
+    pub fn records_after(&self, lsn: Lsn) -> Vec<u8> {
+        let state = self.inner.state.lock();
+        let start = state.record_end_offsets[..lsn.get() as usize].last().copied().unwrap_or(0);
+        state.log[start..].to_vec()
+    }
+
     /// Builds a page from the log alone, with nothing cached.
     pub fn rebuild_page(&self, id: PageId, at: Lsn) -> Page {
         let state = self.inner.state.lock();

@@ -302,13 +302,14 @@ impl BufferPool {
 
     fn install_empty_page(
         &self,
-        table: RwLockWriteGuard<'_, PageTable>,
+        mut table: RwLockWriteGuard<'_, PageTable>,
         id: PageId,
         access: AccessHint,
     ) -> PinnedPage {
         without_memory_accounting(|| {
             let frame = new_frame(Page::never_written(id));
-            self.install_page(table, id, frame.clone(), access, false);
+            let leaving = self.install_page(&mut table, id, frame.clone(), access, false);
+            self.write_to_file_cache(table, leaving);
             PinnedPage::new(id, frame)
         })
     }
@@ -439,7 +440,7 @@ impl BufferPool {
     /// On a reader, makes replay buffer the records of a page that is about to be fetched. Returns whether this is a
     /// reader.
     fn start_buffering_replay_records(&self, id: PageId) -> bool {
-        self.inner.replay.lock().map(|mut core| core.begin_fetch(id)).is_some()
+        self.inner.replay.lock_fetches().map(|mut fetches| fetches.begin_fetch(id)).is_some()
     }
 
     /// Adds a fetched page to the pool.
@@ -450,16 +451,20 @@ impl BufferPool {
         access: AccessHint,
     ) -> PgResult<Frame> {
         let (shard, id) = (self.shard(fetching.id), fetching.id);
-        let mut core = std::mem::take(&mut fetching.is_buffering_records)
-            .then(|| self.inner.replay.state_machine.lock());
-        core.iter_mut().try_for_each(|core| core.finish_fetch(&mut page)).map_err(replay::replay_error)?;
-        let table = shard.table.write();
+        let mut fetches =
+            std::mem::take(&mut fetching.is_buffering_records).then(|| self.inner.replay.fetches.lock());
+        if let Some(fetches) = &mut fetches {
+            fetches.finish_fetch(&mut page).map_err(replay::replay_error)?;
+        }
+        let mut table = shard.table.write();
         assert!(
             !table.slot_by_page.contains_key(&id),
             "only the holder of the loading entry installs a page"
         );
         let frame = new_frame(page);
-        self.install_page(table, id, frame.clone(), access, fetching.is_prefetch);
+        let leaving = self.install_page(&mut table, id, frame.clone(), access, fetching.is_prefetch);
+        drop(fetches);
+        self.write_to_file_cache(table, leaving);
         drop(fetching);
         Ok(frame)
     }
@@ -489,14 +494,15 @@ impl BufferPool {
         self.advance_read_floor();
     }
 
+    /// Adds a page to its table. Returns the evicted pages that must be written to the file cache.
     fn install_page(
         &self,
-        mut table: RwLockWriteGuard<'_, PageTable>,
+        table: &mut PageTable,
         id: PageId,
         frame: Frame,
         access: AccessHint,
         is_ahead: bool,
-    ) {
+    ) -> Vec<UnwrittenPage> {
         let slot = PoolEntry {
             id,
             frame,
@@ -535,7 +541,7 @@ impl BufferPool {
                 table.slots.push(slot);
             }
         }
-        self.write_to_file_cache(table, leaving);
+        leaving
     }
 
     /// Handles a page's eviction: records its newest version in the file cache, and invalidates its copy for unlatched

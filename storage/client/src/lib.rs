@@ -44,7 +44,7 @@ pub use placement::SegmentPlacement;
 pub use ranges::{FilteredScanState, InFlightRead};
 pub use read_only::ReadOnlyVolume;
 pub use redoubt_protocol::{
-    ChangeStatus, ChangeStep, ReaderCore, StreamError, ThrottleCause, ThrottleStatus,
+    ChangeStatus, ChangeStep, PagesBeingFetched, ReaderCore, StreamError, ThrottleCause, ThrottleStatus,
 };
 pub use startup::{NodeMessageReceiver, OpenOptions, VolumeParameters, WriterOptions};
 pub use throttle::{

@@ -82,11 +82,16 @@ impl ReadOnlyVolume {
     /// Updates each protection group's last known LSN from the given durable records. All records up to a read point
     /// must be passed here before pages are read as of it.
     pub fn advance_group_tails(&self, records: impl Iterator<Item = (PgId, Lsn)>) {
-        let mut tails = self.group_tail_lsns.write();
-        for (pg, lsn) in records {
-            let tail = tails.entry(pg).or_default();
-            *tail = lsn.max(*tail);
+        fn advance(tails: &mut HashMap<PgId, Lsn>, records: impl Iterator<Item = (PgId, Lsn)>) {
+            for (pg, lsn) in records {
+                let tail = tails.entry(pg).or_default();
+                *tail = lsn.max(*tail);
+            }
         }
+        // Misses need the lock, so it is held for one entry per group rather than per record.
+        let mut newest = HashMap::new();
+        advance(&mut newest, records);
+        advance(&mut self.group_tail_lsns.write(), newest.into_iter());
     }
 
     /// Reads the page as of `at`. Blocks.

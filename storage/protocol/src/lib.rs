@@ -87,7 +87,7 @@ pub use quorum::{
     MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, quorums_always_intersect,
 };
 pub use read_balancer::ReadBalancer;
-pub use reader::{AcceptedRecords, ReaderCore, StreamError};
+pub use reader::{AcceptedRecords, PagesBeingFetched, ReaderCore, StreamError};
 pub use recovery_decision::{DecisionError, GroupSealReports, RecoveryDecision, decide_recovery};
 pub use rejection::{
     DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, DISK_RESERVE_USE_DURATION, RejectReason,

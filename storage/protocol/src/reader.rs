@@ -52,8 +52,6 @@ impl<'a> AcceptedRecords<'a> {
 #[derive(Debug, Default)]
 pub struct ReaderCore {
     applied_lsn: Lsn,
-    /// The pages being fetched, each with the records that have arrived for it in the meantime.
-    pages_being_fetched: BTreeMap<PageId, Vec<u8>>,
     bugs: BugInjection,
 }
 
@@ -69,13 +67,13 @@ impl ReaderCore {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// The LSN of the last accepted record, which is the read point for fetches that start now.
+    /// The LSN of the last accepted record.
     pub fn applied_lsn(&self) -> Lsn {
         self.applied_lsn
     }
 
-    /// Accepts the records from the reader's position up to `vdl`. The caller must apply them to its cached pages
-    /// before it calls any other method.
+    /// Accepts the records from the reader's position up to `vdl`. The caller must apply them to its cached pages,
+    /// and pass them to [`PagesBeingFetched::buffer_records`].
     ///
     /// # Errors
     /// Fails, without changing anything, if `bytes` is not exactly those records.
@@ -95,26 +93,45 @@ impl ReaderCore {
         if !is_whole || last > vdl && !self.bugs.has(InjectedBug::ReaderAppliesAboveVdl) {
             return Err(StreamError::NotDurable(last));
         }
-        for record in records.iter().filter(|_| !self.bugs.has(InjectedBug::RecordsDroppedDuringFetch)) {
-            if let Some(kept) = self.pages_being_fetched.get_mut(&record.header().page_id) {
-                kept.extend_from_slice(record.bytes());
-            }
-        }
         self.applied_lsn = last;
         Ok(AcceptedRecords { records, bugs: self.bugs })
     }
+}
 
-    /// Registers a page that is about to be fetched, as of the current or a later [`ReaderCore::applied_lsn`].
-    pub fn begin_fetch(&mut self, page: PageId) {
-        self.pages_being_fetched.entry(page).or_default();
+/// The pages that a reader is fetching, each with the records that have been replayed for it in the meantime.
+#[derive(Debug, Default)]
+pub struct PagesBeingFetched {
+    records_by_page: BTreeMap<PageId, Vec<u8>>,
+    bugs: BugInjection,
+}
+
+impl PagesBeingFetched {
+    /// Injects a bug, for tests that must detect it.
+    #[cfg(any(test, feature = "injected-bugs"))]
+    pub fn inject_bug(&mut self, bug: InjectedBug) {
+        self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Brings a fetched page up to the reader's position.
+    /// Buffers those records of the next mini-transaction whose pages are being fetched.
+    pub fn buffer_records(&mut self, mtr: &[RecordRef<'_>]) {
+        for record in mtr.iter().filter(|_| !self.bugs.has(InjectedBug::RecordsDroppedDuringFetch)) {
+            if let Some(kept) = self.records_by_page.get_mut(&record.header().page_id) {
+                kept.extend_from_slice(record.bytes());
+            }
+        }
+    }
+
+    /// Registers a page that is about to be fetched, as of the last mini-transaction passed to `buffer_records` by then.
+    pub fn begin_fetch(&mut self, page: PageId) {
+        self.records_by_page.entry(page).or_default();
+    }
+
+    /// Brings a fetched page up to the last mini-transaction passed to `buffer_records`.
     ///
     /// # Errors
     /// Fails if a record cannot be applied to the page.
     pub fn finish_fetch(&mut self, page: &mut Page) -> Result<(), StreamError> {
-        for record in records(&self.pages_being_fetched.remove(&page.page_id()).unwrap_or_default()) {
+        for record in records(&self.records_by_page.remove(&page.page_id()).unwrap_or_default()) {
             apply(page, &record?)?;
         }
         Ok(())
@@ -122,6 +139,6 @@ impl ReaderCore {
 
     /// Drops the buffered records of a page whose fetch has failed.
     pub fn abandon_fetch(&mut self, page: PageId) {
-        self.pages_being_fetched.remove(&page);
+        self.records_by_page.remove(&page);
     }
 }

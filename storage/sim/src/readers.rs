@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader};
 use redoubt_page::{apply, decode_record, encode_record};
-use redoubt_protocol::{ReaderCore, ReaderRegistry, RetentionHorizons};
+use redoubt_protocol::{PagesBeingFetched, ReaderCore, ReaderRegistry, RetentionHorizons};
 
 use crate::rng::Rng;
 use crate::run::InjectedBugs;
@@ -22,6 +22,7 @@ type RedoFrame = (Vec<u8>, Lsn);
 
 struct Reader {
     core: ReaderCore,
+    fetches: PagesBeingFetched,
     pages: BTreeMap<PageId, Page>,
     in_flight_fetch_lsns: BTreeMap<PageId, Lsn>,
     frames: VecDeque<RedoFrame>,
@@ -114,6 +115,7 @@ impl Reader {
     fn apply_frame(&mut self, (bytes, vdl): &RedoFrame, log: &ModelLog) -> Result<bool, String> {
         let Ok(accepted) = self.core.accept(bytes, *vdl) else { return Ok(false) };
         for mtr in accepted.mtrs() {
+            self.fetches.buffer_records(mtr);
             for record in mtr {
                 let applied = self.pages.get_mut(&record.page_id()).map(|page| apply(page, record));
                 applied.transpose().map_err(|error| error.to_string())?;
@@ -132,10 +134,10 @@ impl Reader {
     fn advance_page_cache_state(&mut self, id: PageId, log: &ModelLog) -> Result<(), String> {
         if let Some(at) = self.in_flight_fetch_lsns.remove(&id) {
             let mut page = log.read(id, at)?;
-            self.core.finish_fetch(&mut page).map_err(|error| error.to_string())?;
+            self.fetches.finish_fetch(&mut page).map_err(|error| error.to_string())?;
             self.pages.insert(id, page);
         } else if self.pages.remove(&id).is_none() {
-            self.core.begin_fetch(id);
+            self.fetches.begin_fetch(id);
             self.in_flight_fetch_lsns.insert(id, self.core.applied_lsn());
         }
         self.check_visible_state(log, self.core.applied_lsn())
@@ -174,6 +176,7 @@ impl World {
         let may_bridge = |reader: &Reader| log.barriers.last() <= Some(&reader.core.applied_lsn());
         for (id, mut reader) in returning.filter(|(_, reader)| may_bridge(reader)) {
             reader.core = ReaderCore::new(reader.core.applied_lsn());
+            reader.fetches = PagesBeingFetched::default();
             reader.apply_frame(&(log.records_between(reader.core.applied_lsn(), log.vdl), log.vdl), log)?;
             self.readers.insert(id, reader);
         }
@@ -207,6 +210,7 @@ impl World {
             let (pages, fetches, frames, reports, paused_until_ms) = Default::default();
             Reader {
                 core: ReaderCore::new(self.streamed_lsn),
+                fetches: PagesBeingFetched::default(),
                 pages,
                 in_flight_fetch_lsns: fetches,
                 frames,
@@ -217,6 +221,8 @@ impl World {
         });
         #[cfg(feature = "injected-bugs")]
         reader.core.inject_bug(self.bugs.protocol);
+        #[cfg(feature = "injected-bugs")]
+        reader.fetches.inject_bug(self.bugs.protocol);
         let log = &self.model_log;
         match self.rng.next_below(200) {
             _ if now_ms < reader.paused_until_ms => {}

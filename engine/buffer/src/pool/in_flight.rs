@@ -60,7 +60,7 @@ pub(super) struct FetchRegistrationGuard<'a> {
 impl Drop for FetchRegistrationGuard<'_> {
     fn drop(&mut self) {
         if self.is_buffering_records {
-            self.pool.inner.replay.state_machine.lock().abandon_fetch(self.id);
+            self.pool.inner.replay.fetches.lock().abandon_fetch(self.id);
         }
         self.pool.shard(self.id).table.write().fetches_in_flight.remove(&self.id);
     }

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
-use redoubt_client::{ReaderCore, StreamError};
+use redoubt_client::{PagesBeingFetched, ReaderCore, StreamError};
 use redoubt_error::{PgError, PgResult};
-use redoubt_page::{Lsn, RecordRef, apply};
+use redoubt_page::{Lsn, PageId, RecordRef, apply};
 
 use super::BufferPool;
 use crate::kinds;
@@ -14,18 +14,21 @@ use crate::latch::{PinnedPage, WriteLatch};
 #[derive(Default)]
 pub(super) struct ReplayState {
     is_enabled: AtomicBool,
-    /// The replay state machine. It is locked while records are applied and while a page is added to the pool (rule 7
-    /// in this crate's `README.md`).
-    pub(super) state_machine: Mutex<ReaderCore>,
-    /// The LSN up to which records have been applied to the pages in memory. Snapshots may be behind it.
+    /// The replay state machine. It is locked while a frame of the stream is applied, and never by a miss.
+    state_machine: Mutex<ReaderCore>,
+    /// Locked while replay passes a mini-transaction, and while a page is added to the pool (rule 7 in this crate's
+    /// `README.md`).
+    pub(super) fetches: Mutex<PagesBeingFetched>,
+    /// The end of the last mini-transaction that replay has passed. Every page in memory is as of this LSN, or is latched
+    /// until it is. Snapshots may be behind it.
     applied_lsn: AtomicU64,
     visibility_map_changes: AtomicU64,
 }
 
 impl ReplayState {
-    /// Locks the reader's replay state. Returns `None` on the writer.
-    pub(super) fn lock(&self) -> Option<MutexGuard<'_, ReaderCore>> {
-        self.is_enabled.load(Ordering::Acquire).then(|| self.state_machine.lock())
+    /// Locks the reader's fetches. Returns `None` on the writer.
+    pub(super) fn lock_fetches(&self) -> Option<MutexGuard<'_, PagesBeingFetched>> {
+        self.is_enabled.load(Ordering::Acquire).then(|| self.fetches.lock())
     }
 
     pub(super) fn applied_lsn(&self) -> Lsn {
@@ -66,7 +69,8 @@ impl BufferPool {
     /// # Errors
     /// `XX001` if the records are out of sequence or cannot be applied. The pool must not be used afterwards.
     pub fn replay(&self, records: &[u8], vdl: Lsn, observe: impl FnOnce(&[RecordRef<'_>])) -> PgResult<()> {
-        let mut core = self.inner.replay.lock().expect("only a reader replays");
+        assert!(self.is_replaying(), "only a reader replays");
+        let mut core = self.inner.replay.state_machine.lock();
         let accepted = core.accept(records, vdl).map_err(replay_error)?;
         observe(accepted.records());
         accepted.mtrs().try_for_each(|mtr| self.replay_mtr(mtr)).map_err(replay_error)?;
@@ -75,22 +79,32 @@ impl BufferPool {
     }
 
     fn replay_mtr(&self, mtr: &[RecordRef<'_>]) -> Result<(), StreamError> {
-        let mut pins: Vec<PinnedPage> = Vec::new();
-        for id in mtr.iter().map(|record| record.header().page_id) {
-            let table = self.shard(id).table.read();
-            match (table.slot_by_page.get(&id), self.inner.file_cache.get()) {
-                (Some(_), _) if pins.iter().any(|pin| pin.id() == id) => {}
-                (Some(place), _) => pins.push(PinnedPage::new(id, table.slots[*place].frame.clone())),
-                (None, Some(cache)) => cache.invalidate(id),
-                (None, None) => {}
+        let mut absent = Vec::from_iter(mtr.iter().map(RecordRef::page_id));
+        absent.sort_unstable();
+        absent.dedup();
+        let mut pins = Vec::new();
+        self.pin_those_in_memory(&mut absent, &mut pins);
+        // Misses go on while this waits for latches. Each further round has one of their pages more.
+        let (mut latches, mut fetches) = loop {
+            let latches = latch_all(&mut pins);
+            let fetches = self.inner.replay.fetches.lock();
+            self.pin_those_in_memory(&mut absent, &mut pins);
+            if pins.len() == latches.len() {
+                break (latches, fetches);
             }
-        }
-        let mut latches = latch_all(&mut pins);
+        };
         // The kind of an uncached page is unknown, so it may be a visibility map page.
-        if latches.len() < mtr.len() || latches.iter().any(|page| page.guard.kind() == kinds::VISIBILITY_MAP)
-        {
+        if !absent.is_empty() || latches.iter().any(|page| page.guard.kind() == kinds::VISIBILITY_MAP) {
             self.inner.replay.visibility_map_changes.fetch_add(1, Ordering::SeqCst);
         }
+        if let Some(cache) = self.inner.file_cache.get() {
+            absent.iter().for_each(|id| cache.invalidate(*id));
+        }
+        fetches.buffer_records(mtr);
+        let end = mtr.last().expect("a mini-transaction has a record").lsn();
+        self.inner.replay.applied_lsn.store(end.get(), Ordering::Release);
+        // From here on, no thread can read one of the pages as it was before.
+        drop(fetches);
         for record in mtr {
             self.last_change_lsns().record(record.header().page_id, record.header().lsn);
             if let Some(page) =
@@ -100,6 +114,16 @@ impl BufferPool {
             }
         }
         Ok(())
+    }
+
+    /// Moves the pages that are in memory from `absent` to `pins`. This does not count as a use of them.
+    fn pin_those_in_memory(&self, absent: &mut Vec<PageId>, pins: &mut Vec<PinnedPage>) {
+        absent.retain(|id| {
+            let table = self.shard(*id).table.read();
+            let place = table.slot_by_page.get(id);
+            pins.extend(place.map(|place| PinnedPage::new(*id, table.slots[*place].frame.clone())));
+            place.is_none()
+        });
     }
 }
 

@@ -3,5 +3,6 @@
 mod copies;
 mod directory;
 mod pool;
+mod replay;
 mod space;
 mod temporary;

@@ -12,12 +12,12 @@ use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{AccessHint, BufferPool, Lsn, MemVolume, PageId, PageVolume, kinds};
 use redoubt_page::{Op, PatchTarget};
 
-fn new_pool(volume: &MemVolume, pages: usize) -> BufferPool {
+pub fn new_pool(volume: &MemVolume, pages: usize) -> BufferPool {
     BufferPool::new(Arc::new(volume.clone()), pages)
 }
 
 /// Initialises a page with an eight-byte counter in slot 0.
-fn init_counter_page(pool: &BufferPool, id: PageId) {
+pub fn init_counter_page(pool: &BufferPool, id: PageId) {
     let pin = pool.pin(id).unwrap();
     let mut mtr = pool.begin_mtr(1, 64).unwrap();
     let page = mtr.latch(&pin);
@@ -26,15 +26,15 @@ fn init_counter_page(pool: &BufferPool, id: PageId) {
     mtr.commit();
 }
 
-fn read_counter(pool: &BufferPool, id: PageId) -> u64 {
+pub fn read_counter(pool: &BufferPool, id: PageId) -> u64 {
     u64_at(pool.pin(id).unwrap().read().item(0).unwrap(), 0)
 }
 
 /// A small deterministic random number generator, so that runs are repeatable.
-struct TestRng(u64);
+pub struct TestRng(pub u64);
 
 impl TestRng {
-    fn random_below(&mut self, bound: u64) -> u64 {
+    pub fn random_below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
