@@ -23,6 +23,7 @@ mod node_connections;
 mod queues;
 mod server;
 mod socket;
+mod thread_counts;
 pub mod tls;
 mod transport;
 

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use redoubt_node::log::compression::BlockCompressor;
-use redoubt_protocol::{Message, NodeId, SendPacing};
+use redoubt_protocol::{Message, NodeId, RecordBatch, SendPacing};
 
-use crate::batch_compression::CompressionQueue;
+use crate::batch_compression::{CompressionQueue, record_bytes};
 use crate::endpoint::Endpoint;
 use crate::node_connections::{NodeConnections, Route};
 use crate::socket::Datagram;
+use crate::thread_counts::ThreadCounts;
 
 /// No batches are fetched from the volume while this many bytes of records are queued for one node. Flow control only
 /// holds back what has reached the node's connections.
@@ -33,19 +34,16 @@ pub(crate) struct Queues {
     pub(crate) next_slow_segment_send_at: Option<Instant>,
     /// When the receive thread's timer wakes it, or `None` while it is awake.
     pub(crate) receive_thread_wake_at: Option<Instant>,
-    /// Pending requests to collect outgoing messages from the volume client. They are put off while a batch of records
-    /// is waiting to be compressed, so that the next batches grow meanwhile.
+    /// Pending requests to collect outgoing messages from the volume client. They are put off while every compressor
+    /// has a batch of records, so that the next batches grow meanwhile.
     pub(crate) drains: VecDeque<SendPacing>,
+    /// The buffer that a thread borrows in order to fetch and encode batches, or `None` while one has it. There is only
+    /// one, which keeps the batches in order.
+    pub(crate) fetch_buffer: Option<Vec<(NodeId, Message)>>,
     pub(crate) compression_queue: CompressionQueue,
-    /// The packer, or `None` while a thread has borrowed it.
-    pub(crate) packer: Option<Box<Packer>>,
-}
-
-/// What a thread borrows in order to fetch, encode or compress batches. There is only one, which keeps them in order.
-#[derive(Default)]
-pub(crate) struct Packer {
-    pub(crate) compressor: BlockCompressor,
-    pub(crate) fetched_messages: Vec<(NodeId, Message)>,
+    /// The compressors that no thread has borrowed. There is one for each packing thread.
+    pub(crate) idle_compressors: Vec<BlockCompressor>,
+    compressor_count: usize,
 }
 
 struct NodeQueue {
@@ -73,7 +71,7 @@ impl NodeQueue {
 }
 
 impl Queues {
-    pub(crate) fn new(template: Endpoint, nodes: &[NodeId]) -> Self {
+    pub(crate) fn new(template: Endpoint, nodes: &[NodeId], threads: ThreadCounts) -> Self {
         let mut queues = Self {
             template,
             nodes: Vec::new(),
@@ -81,8 +79,10 @@ impl Queues {
             next_slow_segment_send_at: None,
             receive_thread_wake_at: None,
             drains: VecDeque::new(),
+            fetch_buffer: Some(Vec::new()),
             compression_queue: CompressionQueue::default(),
-            packer: Some(Box::default()),
+            idle_compressors: (0..threads.packing).map(|_| BlockCompressor::default()).collect(),
+            compressor_count: threads.packing,
         };
         nodes.iter().for_each(|node| queues.add_node(*node, Vec::new()));
         queues
@@ -118,9 +118,14 @@ impl Queues {
     /// Whether a drain is scheduled and can start now.
     pub(crate) fn can_drain(&self) -> bool {
         !self.drains.is_empty()
-            && self.packer.is_some()
-            && self.compression_queue.next_batch_to_compress().is_none()
+            && self.fetch_buffer.is_some()
+            && self.compression_queue.has_room(self.compressor_count)
             && self.nodes.iter().all(|node| node.record_bytes < MAX_QUEUED_RECORD_BYTES)
+    }
+
+    /// The batch whose compression can start now, if any.
+    pub(crate) fn next_batch_to_compress(&self) -> Option<&RecordBatch> {
+        self.compression_queue.next_batch().filter(|_| !self.idle_compressors.is_empty())
     }
 
     /// Queues a message for a node. Page read requests skip ahead of record batches that are still being compressed.
@@ -137,11 +142,7 @@ impl Queues {
             // The node has joined the cluster since this transport started.
             return self.add_node(node, vec![message]);
         };
-        self.nodes[at].record_bytes += match &message {
-            Message::Append(append) => append.batch.as_ref().map_or(0, |batch| batch.bytes().len()),
-            Message::CompressedAppend(append) => append.compressed_blocks.len(),
-            _ => 0,
-        };
+        self.nodes[at].record_bytes += record_bytes(&message);
         self.nodes[at].messages.push(message);
     }
 

@@ -1,7 +1,7 @@
 //! The writer's side of the transport: one socket, with a connection to each shard of each node.
 //!
 //! A thread that has something to send builds and sends the datagrams itself. One background thread receives, runs
-//! timers and connects, and another compresses large batches. The one lock protects only the [`Queues`]. It is
+//! timers and connects, and others compress large batches. The one lock protects only the [`Queues`]. It is
 //! not held during a call of the volume, or while records are encoded, compressed, encrypted or sent.
 
 use std::cell::RefCell;
@@ -26,13 +26,14 @@ use crate::frame_counts::FrameCounts;
 use crate::node_connections::Route;
 use crate::queues::Queues;
 use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
+use crate::thread_counts::ThreadCounts;
 use crate::tls::Identity;
 
 /// The maximum number of record bytes that the transport takes from the volume's outgoing queue at once, counting every
 /// copy.
 const MAX_DRAIN_BYTES: usize = 4 << 20;
 /// The maximum number of bytes that a sending thread compresses itself. Compressing this much takes about as long as
-/// waking the compression thread.
+/// waking a packing thread.
 const INLINE_COMPRESSION_BYTES: usize = 32 << 10;
 /// How often a thread looks for something to send before it leaves the rest to the receive thread. Other threads queue
 /// more while it works, and a session must get back to its client.
@@ -75,7 +76,7 @@ struct TransportShared {
     queues: Mutex<Queues>,
     /// Signalled when a sender has returned a node's connections. Only a transport that is stopping waits for that.
     connections_returned: Condvar,
-    /// The condition variable that wakes the thread which compresses batches.
+    /// The condition variable that wakes a thread which compresses batches.
     compression_needed: Condvar,
     receive_thread_waker: AtomicWaker,
     /// The number of batches that a protection group may have in flight.
@@ -95,9 +96,25 @@ impl QuicTransport {
         addresses: Arc<dyn AddressDirectory>,
         receiver: &NodeMessageReceiver,
     ) -> Result<Arc<Self>, QuicError> {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        Self::start_for_cores(identity, nodes, addresses, receiver, cores)
+    }
+
+    /// Like [`QuicTransport::start`], with the threads for a machine that has this many cores.
+    ///
+    /// # Errors
+    /// Same as `start`.
+    pub fn start_for_cores(
+        identity: &Identity,
+        nodes: &[NodeId],
+        addresses: Arc<dyn AddressDirectory>,
+        receiver: &NodeMessageReceiver,
+        cores: usize,
+    ) -> Result<Arc<Self>, QuicError> {
+        let counts = ThreadCounts::for_cores(cores);
         let socket = Socket::bind((addresses.local_address(), 0).into())?;
         nodes.iter().for_each(|node| receiver.on_disconnected(*node));
-        let queues = Mutex::new(Queues::new(Endpoint::new(identity, &socket, None)?, nodes));
+        let queues = Mutex::new(Queues::new(Endpoint::new(identity, &socket, None)?, nodes, counts));
         let shared = Arc::new(TransportShared {
             socket,
             receiver: receiver.clone(),
@@ -116,12 +133,17 @@ impl QuicTransport {
             }
             own.close_connections();
         })?;
-        let own = Arc::clone(&shared);
         let transport = Self { shared, threads: Mutex::new(vec![thread]) };
-        let packing =
-            thread::Builder::new().name("redoubt-pack".into()).spawn(move || own.run_compression_loop())?;
-        transport.threads.lock().push(packing);
+        for _ in 0..counts.packing {
+            transport.spawn("redoubt-pack", TransportShared::run_compression_loop)?;
+        }
         Ok(Arc::new(transport))
+    }
+
+    fn spawn(&self, name: &str, run: impl FnOnce(&TransportShared) + Send + 'static) -> io::Result<()> {
+        let shared = Arc::clone(&self.shared);
+        self.threads.lock().push(thread::Builder::new().name(name.into()).spawn(move || run(&shared))?);
+        Ok(())
     }
 
     /// Whether there is a connection to a node at the moment.
@@ -138,9 +160,9 @@ impl QuicTransport {
     pub fn stop(&self) {
         self.shared.is_stopped.store(true, Ordering::Release);
         self.shared.receive_thread_waker.wake();
-        // The packing thread checks the flag under this lock.
+        // The packing threads check the flag under this lock.
         drop(self.shared.queues.lock());
-        self.shared.compression_needed.notify_one();
+        self.shared.compression_needed.notify_all();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads.into_iter().filter(|thread| thread.thread().id() != thread::current().id()) {
             // A panic was reported when it happened.
@@ -248,32 +270,28 @@ impl TransportShared {
     }
 
     /// Runs the drains that are scheduled now, and compresses up to `pack_bytes` bytes of their record batches on this
-    /// thread. The compression thread compresses the remaining batches.
+    /// thread. The packing threads compress the remaining batches.
     fn drain_and_compress_outgoing(&self, queues: &mut MutexGuard<'_, Queues>, pack_bytes: &mut usize) {
         let mut drains = 0..queues.drains.len();
-        while queues.packer.is_some() {
-            if let Some(batch) = queues.compression_queue.next_batch_to_compress() {
-                let Some(left_bytes) = pack_bytes.checked_sub(batch.bytes().len()) else {
-                    self.compression_needed.notify_one();
-                    return;
-                };
-                *pack_bytes = left_bytes;
-                compress_next_batch(queues);
-            } else if drains.next().is_some()
-                && queues.can_drain()
-                && let Some(pace) = queues.drains.pop_front()
-            {
-                self.take_outgoing_batches(queues, pace);
-            } else {
-                return;
+        loop {
+            if let Some(batch) = queues.next_batch_to_compress() {
+                if let Some(left_bytes) = pack_bytes.checked_sub(batch.bytes().len()) {
+                    *pack_bytes = left_bytes;
+                    self.compress_next_batch(queues);
+                    continue;
+                }
+                self.compression_needed.notify_one();
             }
+            let may_drain = drains.next().is_some() && queues.can_drain();
+            let Some(pace) = queues.drains.pop_front_if(|_| may_drain) else { return };
+            self.take_outgoing_batches(queues, pace);
         }
     }
 
     /// Takes outgoing record batches from the volume, for the connections that are not blocked by flow control.
     fn take_outgoing_batches(&self, queues: &mut MutexGuard<'_, Queues>, pace: SendPacing) {
-        let Some(mut packer) = queues.packer.take() else { return };
-        let (routes, fetched) = (Arc::clone(&queues.routes), &mut packer.fetched_messages);
+        let Some(mut fetched) = queues.fetch_buffer.take() else { return };
+        let routes = Arc::clone(&queues.routes);
         let wanted = |node, pg| routes.iter().any(|route| route.node == node && route.accepts(pg));
         let load = DrainOptions { accepts_messages: &wanted, pacing: pace, max_bytes: MAX_DRAIN_BYTES };
         let drain = || self.receiver.drain_outgoing(load, &mut |node, message| fetched.push((node, message)));
@@ -286,19 +304,37 @@ impl TransportShared {
                 .get_or_insert_with(|| Instant::now() + SLOW_SEGMENT_SEND_INTERVAL);
         }
         fetched.drain(..).for_each(|(node, message)| queues.queue_message(node, message));
-        queues.packer = Some(packer);
+        queues.fetch_buffer = Some(fetched);
     }
 
-    /// The main loop of the thread that compresses batches of log records. It sends each batch before it compresses the
+    /// Compresses the next batch of log records, if a compressor is idle, and then queues the messages that were waiting
+    /// for it. The lock is released while compressing.
+    fn compress_next_batch(&self, queues: &mut MutexGuard<'_, Queues>) {
+        if queues.next_batch_to_compress().is_none() {
+            return;
+        }
+        let (mut compressor, batch) = (queues.idle_compressors.pop())
+            .zip(queues.compression_queue.start_next_batch())
+            .expect("a compression can start");
+        if queues.next_batch_to_compress().is_some() {
+            self.compression_needed.notify_one();
+        }
+        let blocks = MutexGuard::unlocked(queues, || compressor.compress_batch(&batch));
+        queues.idle_compressors.push(compressor);
+        queues.compression_queue.on_compressed(&batch, blocks);
+        while let Some((node, message)) = queues.compression_queue.pop() {
+            queues.queue_ready_message(node, message);
+        }
+    }
+
+    /// The main loop of a thread that compresses batches of log records. It sends each batch before it compresses the
     /// next.
     fn run_compression_loop(&self) {
         let is_stopped = || self.is_stopped.load(Ordering::Acquire);
         while !is_stopped() {
-            self.transmit(0, compress_next_batch);
+            self.transmit(0, |queues| self.compress_next_batch(queues));
             self.compression_needed.wait_while(&mut self.queues.lock(), |queues| {
-                !is_stopped()
-                    && (queues.packer.is_none()
-                        || queues.compression_queue.next_batch_to_compress().is_none())
+                !is_stopped() && queues.next_batch_to_compress().is_none()
             });
         }
     }
@@ -319,19 +355,6 @@ impl TransportShared {
                 queues.give_back(at, connections, None, self.send_pacing());
             }
         }
-    }
-}
-
-/// Compresses the next batch of log records, unless another thread has the packer, and then queues the messages that
-/// were waiting for it. The lock is released while compressing.
-fn compress_next_batch(queues: &mut MutexGuard<'_, Queues>) {
-    let Some(batch) = queues.compression_queue.next_batch_to_compress().cloned() else { return };
-    let Some(mut packer) = queues.packer.take() else { return };
-    let blocks = MutexGuard::unlocked(queues, || packer.compressor.compress_batch(&batch));
-    queues.packer = Some(packer);
-    queues.compression_queue.on_compressed(&batch, blocks);
-    while let Some((node, message)) = queues.compression_queue.pop() {
-        queues.queue_ready_message(node, message);
     }
 }
 

@@ -29,7 +29,7 @@ fn idle_queues() -> (Queues, Instant) {
     let identity = Identity::load(home.path(), MemberName::Writer).expect("issued");
     let socket = Socket::bind(([127, 0, 0, 1], 0).into()).expect("a socket");
     let template = Endpoint::new(&identity, &socket, None).expect("an endpoint");
-    let mut queues = Queues::new(template, &[0, 1, 2].map(NodeId::new));
+    let mut queues = Queues::new(template, &[0, 1, 2].map(NodeId::new), ThreadCounts::for_cores(2));
     let (resolver, receiver) =
         (Resolver::start(Arc::new(Addresses)).expect("a thread"), NodeMessageReceiver::new());
     let (timeout, later) =

@@ -52,6 +52,8 @@ pub struct TestNodes {
     pub old_members: Vec<MemberName>,
     /// The frame counters of all shards that have been started.
     pub frame_counters: Vec<FrameCounter>,
+    /// The number of cores for which the next writer starts threads. The default gives it several of each kind.
+    pub writer_cores: usize,
 }
 
 pub fn all_node_ids() -> Vec<NodeId> {
@@ -97,6 +99,7 @@ impl TestNodes {
             segment_pages: SEGMENT_PAGES,
             old_members: Vec::new(),
             frame_counters: Vec::new(),
+            writer_cores: 32,
         };
         all_node_ids().into_iter().for_each(|node| nodes.start_with_empty_disk(node));
         nodes
@@ -155,8 +158,14 @@ impl TestNodes {
         let receiver = NodeMessageReceiver::new();
         let identity = self.identity(MemberName::Writer);
         let addresses = Arc::new(self.addresses.clone());
-        let transport =
-            QuicTransport::start(&identity, &node_ids_with_spare(), addresses, &receiver).expect("sockets");
+        let transport = QuicTransport::start_for_cores(
+            &identity,
+            &node_ids_with_spare(),
+            addresses,
+            &receiver,
+            self.writer_cores,
+        )
+        .expect("sockets");
         (receiver, transport)
     }
 
