@@ -22,6 +22,9 @@ use crate::thread_counts::ThreadCounts;
 const MAX_QUEUED_RECORD_BYTES: usize = 1 << 20;
 /// The maximum number of received bytes that wait for one node's connections. Further datagrams count as lost.
 const MAX_QUEUED_DATAGRAM_BYTES: usize = 8 << 20;
+/// The receive thread that also does the work which belongs to no node: the volume's ticks, and drains that no other
+/// thread does.
+pub(crate) const MAIN_RECEIVE_THREAD: usize = 0;
 
 pub(crate) struct Queues {
     /// An endpoint without connections, whose configuration each node's endpoint gets.
@@ -32,8 +35,8 @@ pub(crate) struct Queues {
     /// When records are next sent to the segments outside the fastest write quorum, or `None` if they have been sent
     /// everything.
     pub(crate) next_slow_segment_send_at: Option<Instant>,
-    /// When the receive thread's timer wakes it, or `None` while it is awake.
-    pub(crate) receive_thread_wake_at: Option<Instant>,
+    /// When each receive thread's timer wakes it, or `None` while it is awake.
+    pub(crate) receive_thread_wake_times: Vec<Option<Instant>>,
     /// Pending requests to collect outgoing messages from the volume client. They are put off while every compressor
     /// has a batch of records, so that the next batches grow meanwhile.
     pub(crate) drains: VecDeque<SendPacing>,
@@ -77,7 +80,7 @@ impl Queues {
             nodes: Vec::new(),
             routes: Arc::default(),
             next_slow_segment_send_at: None,
-            receive_thread_wake_at: None,
+            receive_thread_wake_times: vec![None; threads.receiving],
             drains: VecDeque::new(),
             fetch_buffer: Some(Vec::new()),
             compression_queue: CompressionQueue::default(),
@@ -107,6 +110,16 @@ impl Queues {
     /// The number of nodes. A node keeps its index for ever.
     pub(crate) fn node_count(&self) -> usize {
         self.nodes.len()
+    }
+
+    /// The index of the receive thread, and of the socket, that the node with the index `at` belongs to.
+    pub(crate) fn thread_of_node(&self, at: usize) -> usize {
+        at % self.receive_thread_wake_times.len()
+    }
+
+    /// The indexes of a receive thread's nodes.
+    pub(crate) fn nodes_of_thread(&self, thread: usize) -> impl Iterator<Item = usize> + use<> {
+        (thread..self.nodes.len()).step_by(self.receive_thread_wake_times.len())
     }
 
     pub(crate) fn schedule_drain(&mut self, pace: SendPacing) {
@@ -146,11 +159,13 @@ impl Queues {
         self.nodes[at].messages.push(message);
     }
 
-    /// Queues a datagram for the node that has its source address. If a node listens where another one used to, both
-    /// get it, and the other one does not know its connection ID.
-    pub(crate) fn queue_datagram(&mut self, datagram: Datagram) {
+    /// Queues a datagram for the thread's node that has its source address. If a node listens where another one used
+    /// to, both get it, and the other one does not know its connection ID.
+    pub(crate) fn queue_datagram(&mut self, thread: usize, datagram: Datagram) {
         let (source, bytes) = (datagram.0.addr, datagram.1.len());
         let mut nodes = (self.routes.iter().zip(&mut self.nodes))
+            .skip(thread)
+            .step_by(self.receive_thread_wake_times.len())
             .filter(|(route, node)| {
                 route.has_address(source) && node.datagram_bytes < MAX_QUEUED_DATAGRAM_BYTES
             })
@@ -222,14 +237,32 @@ impl Queues {
         self.can_drain() || self.nodes.iter().any(NodeQueue::can_transmit)
     }
 
-    /// The time at which the receive thread is next needed, at most `latest`. Borrowed connections do not count, so a
-    /// thread must check this after it has returned some.
-    pub(crate) fn deadline(&self, latest: Instant) -> Instant {
-        let available = || self.nodes.iter().filter(|node| node.connections.is_some());
-        if self.can_send() || available().any(|node| !node.datagrams.is_empty()) {
+    /// The time at which a receive thread is next needed, at most `latest`.
+    pub(crate) fn deadline(&self, thread: usize, latest: Instant) -> Instant {
+        let is_main = thread == MAIN_RECEIVE_THREAD;
+        let available = || {
+            self.nodes_of_thread(thread).map(|at| &self.nodes[at]).filter(|node| node.connections.is_some())
+        };
+        if is_main && self.can_drain()
+            || available().any(|node| node.can_transmit() || !node.datagrams.is_empty())
+        {
             return latest.min(Instant::now());
         }
-        available().map(|node| node.deadline).chain(self.next_slow_segment_send_at).fold(latest, Instant::min)
+        let slow_segment_send_at = self.next_slow_segment_send_at.filter(|_| is_main);
+        available().map(|node| node.deadline).chain(slow_segment_send_at).fold(latest, Instant::min)
+    }
+
+    /// Returns the receive threads that are now needed before their timers expire, and marks them as awake. Borrowed
+    /// connections do not count, so a thread must call this after it has returned some.
+    pub(crate) fn take_threads_to_wake(&mut self) -> impl Iterator<Item = usize> + use<> {
+        let (threads, mut mask) = (0..self.receive_thread_wake_times.len(), 0_u32);
+        for thread in threads.clone() {
+            if self.receive_thread_wake_times[thread].is_some_and(|at| self.deadline(thread, at) < at) {
+                self.receive_thread_wake_times[thread] = None;
+                mask |= 1 << thread;
+            }
+        }
+        threads.filter(move |thread| mask & (1 << thread) != 0)
     }
 }
 

@@ -32,7 +32,10 @@ pub(crate) struct Socket {
 /// Datagrams queued for sending, and spare buffers for further ones.
 #[derive(Default)]
 pub(crate) struct OutgoingDatagrams {
-    queued: Vec<(Transmit, Vec<u8>)>,
+    /// The datagrams, each with the index of the socket that sends it.
+    queued: Vec<(usize, Transmit, Vec<u8>)>,
+    /// That index for the datagrams that are added next.
+    socket_index: usize,
     spare_buffers: Vec<Vec<u8>>,
 }
 
@@ -53,7 +56,7 @@ impl Default for IncomingDatagrams {
 
 impl OutgoingDatagrams {
     pub(crate) fn len_bytes(&self) -> usize {
-        self.queued.iter().map(|(transmit, _)| transmit.size).sum()
+        self.queued.iter().map(|(_, transmit, _)| transmit.size).sum()
     }
 
     /// Queues the datagram that `make` writes, if any. Returns whether it wrote one.
@@ -64,8 +67,29 @@ impl OutgoingDatagrams {
             self.spare_buffers.push(bytes);
             return false;
         };
-        self.queued.push((transmit, bytes));
+        self.queued.push((self.socket_index, transmit, bytes));
         true
+    }
+
+    /// Chooses the socket for the datagrams that are added from now on. It is the first by default.
+    pub(crate) fn select_socket(&mut self, index: usize) {
+        self.socket_index = index;
+    }
+
+    /// Sends all queued datagrams. One that the kernel rejects counts as lost, and QUIC retransmits its content.
+    pub(crate) fn send(&mut self, sockets: &[Socket]) {
+        for (index, transmit, bytes) in self.queued.drain(..) {
+            let datagrams = quinn_udp::Transmit {
+                destination: transmit.destination,
+                ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
+                contents: &bytes[..transmit.size],
+                segment_size: transmit.segment_size,
+                src_ip: transmit.src_ip,
+            };
+            let _ = sockets[index].state.try_send((&sockets[index].udp).into(), &datagrams);
+            self.spare_buffers.push(bytes);
+        }
+        self.spare_buffers.truncate(RECEIVE_SLOT_COUNT);
     }
 }
 
@@ -96,20 +120,9 @@ impl Socket {
         self.state.max_gso_segments()
     }
 
-    /// Sends all queued datagrams. One that the kernel rejects counts as lost, and QUIC retransmits its content.
+    /// Like [`OutgoingDatagrams::send`], for the owner of a single socket.
     pub(crate) fn send(&self, outgoing: &mut OutgoingDatagrams) {
-        for (transmit, bytes) in outgoing.queued.drain(..) {
-            let datagrams = quinn_udp::Transmit {
-                destination: transmit.destination,
-                ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
-                contents: &bytes[..transmit.size],
-                segment_size: transmit.segment_size,
-                src_ip: transmit.src_ip,
-            };
-            let _ = self.state.try_send((&self.udp).into(), &datagrams);
-            outgoing.spare_buffers.push(bytes);
-        }
-        outgoing.spare_buffers.truncate(RECEIVE_SLOT_COUNT);
+        outgoing.send(std::slice::from_ref(self));
     }
 
     /// Receives the datagrams that one system call returns. Errors are ignored, because they refer to earlier datagrams

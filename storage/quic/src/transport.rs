@@ -1,22 +1,21 @@
-//! The writer's side of the transport: one socket, with a connection to each shard of each node.
+//! The writer's side of the transport: a connection to each shard of each node.
 //!
-//! A thread that has something to send builds and sends the datagrams itself. One background thread receives, runs
-//! timers and connects, and others compress large batches. The one lock protects only the [`Queues`]. It is
+//! A thread that has something to send builds and sends the datagrams itself. Background threads receive
+//! (`transport/receiving.rs`), and others compress large batches. The one lock protects only the [`Queues`]. It is
 //! not held during a call of the volume, or while records are encoded, compressed, encrypted or sent.
 
+mod receiving;
+
 use std::cell::RefCell;
-use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_client::{DrainOptions, NodeMessageReceiver, Transport};
-use redoubt_io::{SocketWatch, block_on_with_poll};
 use redoubt_protocol::{Message, NodeId, SendPacing};
 
 use crate::addresses::{AddressDirectory, Resolver};
@@ -25,7 +24,7 @@ use crate::error::QuicError;
 use crate::frame_counts::FrameCounts;
 use crate::node_connections::Route;
 use crate::queues::Queues;
-use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
+use crate::socket::{OutgoingDatagrams, Socket};
 use crate::thread_counts::ThreadCounts;
 use crate::tls::Identity;
 
@@ -35,19 +34,12 @@ const MAX_DRAIN_BYTES: usize = 4 << 20;
 /// The maximum number of bytes that a sending thread compresses itself. Compressing this much takes about as long as
 /// waking a packing thread.
 const INLINE_COMPRESSION_BYTES: usize = 32 << 10;
-/// How often a thread looks for something to send before it leaves the rest to the receive thread. Other threads queue
+/// How often a thread looks for something to send before it leaves the rest to the receive threads. Other threads queue
 /// more while it works, and a session must get back to its client.
 const SEND_ROUNDS: usize = 2;
 /// Once a thread has built this many bytes of datagrams, it sends them before it turns to the next node. If another
 /// thread's later packets overtook many of them, they would count as lost.
 const MAX_UNSENT_BYTES: usize = 32 << 10;
-/// How long a transport that is stopping waits for a node's connections in order to close them.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often the writer sends the volume durable LSN (VDL) and the read floor to the storage nodes if they have
-/// changed, and checks whether it has been fenced.
-const TICK_INTERVAL: Duration = Duration::from_millis(250);
-/// The number of ticks after which requests that have made no progress are resent.
-const TICKS_PER_RESEND: u32 = 4;
 /// How often records are sent to the slower segments, those outside the write quorum that responds fastest. If a
 /// segment of that quorum becomes slow or fails, a commit is delayed by at most this interval.
 const SLOW_SEGMENT_SEND_INTERVAL: Duration = Duration::from_millis(10);
@@ -71,14 +63,15 @@ pub struct QuicTransport {
 }
 
 struct TransportShared {
-    socket: Socket,
+    /// The socket of each receive thread.
+    sockets: Vec<Socket>,
     receiver: NodeMessageReceiver,
     queues: Mutex<Queues>,
     /// Signalled when a sender has returned a node's connections. Only a transport that is stopping waits for that.
     connections_returned: Condvar,
     /// The condition variable that wakes a thread which compresses batches.
     compression_needed: Condvar,
-    receive_thread_waker: AtomicWaker,
+    receive_thread_wakers: Vec<AtomicWaker>,
     /// The number of batches that a protection group may have in flight.
     max_batches_in_flight: AtomicUsize,
     is_receive_thread_notified: AtomicBool,
@@ -112,28 +105,25 @@ impl QuicTransport {
         cores: usize,
     ) -> Result<Arc<Self>, QuicError> {
         let counts = ThreadCounts::for_cores(cores);
-        let socket = Socket::bind((addresses.local_address(), 0).into())?;
+        let sockets = (0..counts.receiving).map(|_| Socket::bind((addresses.local_address(), 0).into()));
+        let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
         nodes.iter().for_each(|node| receiver.on_disconnected(*node));
-        let queues = Mutex::new(Queues::new(Endpoint::new(identity, &socket, None)?, nodes, counts));
+        let queues = Mutex::new(Queues::new(Endpoint::new(identity, &sockets[0], None)?, nodes, counts));
         let shared = Arc::new(TransportShared {
-            socket,
+            sockets,
             receiver: receiver.clone(),
             queues,
             connections_returned: Condvar::new(),
             compression_needed: Condvar::new(),
-            receive_thread_waker: AtomicWaker::new(),
+            receive_thread_wakers: (0..counts.receiving).map(|_| AtomicWaker::new()).collect(),
             max_batches_in_flight: 1.into(),
             is_receive_thread_notified: false.into(),
             is_stopped: false.into(),
         });
-        let (own, resolver) = (Arc::clone(&shared), Resolver::start(addresses)?);
-        let thread = thread::Builder::new().name("redoubt-quic".into()).spawn(move || {
-            if let Err(error) = ReceiveLoop::run(&own, resolver) {
-                own.receiver.fail(format!("the network failed: {error}"));
-            }
-            own.close_connections();
-        })?;
-        let transport = Self { shared, threads: Mutex::new(vec![thread]) };
+        let (transport, resolver) = (Self { shared, threads: Mutex::default() }, Resolver::start(addresses)?);
+        for (thread, resolver) in std::iter::repeat_n(resolver, counts.receiving).enumerate() {
+            transport.spawn("redoubt-quic", move |shared| shared.run_receive_thread(thread, resolver))?;
+        }
         for _ in 0..counts.packing {
             transport.spawn("redoubt-pack", TransportShared::run_compression_loop)?;
         }
@@ -153,13 +143,13 @@ impl QuicTransport {
 
     /// The numbers of frames on all connections since the transport started.
     pub fn frame_counts(&self) -> FrameCounts {
-        self.shared.socket.frames.get()
+        self.shared.sockets.iter().map(|socket| socket.frames.get()).sum()
     }
 
     /// Closes all connections. Queued messages are dropped.
     pub fn stop(&self) {
         self.shared.is_stopped.store(true, Ordering::Release);
-        self.shared.receive_thread_waker.wake();
+        self.shared.receive_thread_wakers.iter().for_each(AtomicWaker::wake);
         // The packing threads check the flag under this lock.
         drop(self.shared.queues.lock());
         self.shared.compression_needed.notify_all();
@@ -201,7 +191,7 @@ impl Transport for QuicTransport {
     }
 
     fn notify_outgoing(&self) {
-        self.shared.wake_receive_thread();
+        self.shared.notify_receive_thread();
     }
 
     fn notify_outgoing_inline(&self) {
@@ -218,31 +208,23 @@ impl TransportShared {
         }
     }
 
-    fn wake_receive_thread(&self) {
-        self.is_receive_thread_notified.store(true, Ordering::Release);
-        self.receive_thread_waker.wake();
-    }
-
     /// Sends the messages that the `queue` closure adds, or leaves them to the thread that has borrowed their
-    /// connections. Wakes the receive thread only if it is now needed before its timer expires.
+    /// connections. Wakes a receive thread only if it is now needed before its timer expires.
     fn transmit(&self, pack_bytes: usize, queue: impl FnOnce(&mut MutexGuard<'_, Queues>)) {
         OUTGOING_DATAGRAMS.with_borrow_mut(|outgoing| {
             let mut queues = self.queues.lock();
             queue(&mut queues);
             self.send_queued(&mut queues, pack_bytes, outgoing);
-            let is_sooner =
-                queues.receive_thread_wake_at.is_some_and(|wake_at| queues.deadline(wake_at) < wake_at);
-            queues.receive_thread_wake_at.take_if(|_| is_sooner);
+            let needed = queues.take_threads_to_wake();
             drop(queues);
-            self.socket.send(outgoing);
-            if is_sooner {
-                self.receive_thread_waker.wake();
-            }
+            outgoing.send(&self.sockets);
+            needed.for_each(|thread| self.receive_thread_wakers[thread].wake());
         });
     }
 
     /// Fetches batches and builds datagrams, releasing the lock for each step. Compresses up to `pack_bytes` bytes of
-    /// batches on this thread. The caller must send the datagrams, and check [`Queues::deadline`] before it unlocks.
+    /// batches on this thread. The caller must send the datagrams, and call [`Queues::take_threads_to_wake`]
+    /// before it unlocks.
     fn send_queued(
         &self,
         queues: &mut MutexGuard<'_, Queues>,
@@ -253,19 +235,22 @@ impl TransportShared {
             self.drain_and_compress_outgoing(queues, &mut pack_bytes);
             for at in 0..queues.node_count() {
                 let Some(mut connections) = queues.borrow_to_transmit(at) else { continue };
-                let deadline = MutexGuard::unlocked(queues, || connections.transmit(&self.socket, outgoing));
+                let thread = queues.thread_of_node(at);
+                outgoing.select_socket(thread);
+                let deadline =
+                    MutexGuard::unlocked(queues, || connections.transmit(&self.sockets[thread], outgoing));
                 // They are returned before the datagrams leave, so that the receive thread has them for the response.
                 queues.give_back(at, connections, Some(deadline), self.send_pacing());
-                self.connections_returned.notify_one();
+                self.connections_returned.notify_all();
                 if outgoing.len_bytes() >= MAX_UNSENT_BYTES {
-                    MutexGuard::unlocked(queues, || self.socket.send(outgoing));
+                    MutexGuard::unlocked(queues, || outgoing.send(&self.sockets));
                 }
             }
             if !queues.can_send() {
                 return;
             }
             // Other threads may send later packets during the next round, and QUIC would count these as lost.
-            MutexGuard::unlocked(queues, || self.socket.send(outgoing));
+            MutexGuard::unlocked(queues, || outgoing.send(&self.sockets));
         }
     }
 
@@ -338,24 +323,6 @@ impl TransportShared {
             });
         }
     }
-
-    /// Closes every connection and notifies the nodes.
-    fn close_connections(&self) {
-        let mut queues = self.queues.lock();
-        for at in 0..queues.node_count() {
-            let (mut borrowed, timeout) =
-                (queues.borrow_to_receive(at, None), Instant::now() + CLOSE_TIMEOUT);
-            while borrowed.is_none()
-                && !self.connections_returned.wait_until(&mut queues, timeout).timed_out()
-            {
-                borrowed = queues.borrow_to_receive(at, None);
-            }
-            if let Some(mut connections) = borrowed {
-                MutexGuard::unlocked(&mut queues, || connections.close(&self.socket));
-                queues.give_back(at, connections, None, self.send_pacing());
-            }
-        }
-    }
 }
 
 /// Returns the number of batches to keep in flight so that sending continues throughout a round trip to a majority of
@@ -378,102 +345,6 @@ fn batches_in_flight_for_rtt(min_rtt: Duration, smoothed_rtt: Duration) -> usize
     }
     let idle_share = min_rtt.div_duration_f32(smoothed_rtt.max(min_rtt));
     ((min_rtt.div_duration_f32(MIN_BATCH_INTERVAL) * idle_share) as usize).clamp(2, MAX_BATCHES_IN_FLIGHT)
-}
-
-/// The state of the receive thread.
-struct ReceiveLoop<'a> {
-    shared: &'a TransportShared,
-    resolver: Resolver,
-    socket_watch: SocketWatch,
-    incoming: IncomingDatagrams,
-    outgoing: OutgoingDatagrams,
-    messages: Vec<Message>,
-    next_tick_at: Instant,
-    tick_count: u32,
-}
-
-impl ReceiveLoop<'_> {
-    fn run(shared: &TransportShared, resolver: Resolver) -> io::Result<()> {
-        let mut listener = ReceiveLoop {
-            shared,
-            resolver,
-            socket_watch: SocketWatch::new(&shared.socket.udp)?,
-            incoming: IncomingDatagrams::default(),
-            outgoing: OutgoingDatagrams::default(),
-            messages: Vec::new(),
-            next_tick_at: Instant::now(),
-            tick_count: 0,
-        };
-        block_on_with_poll(poll_fn(|context| {
-            // A notification that arrives while responses are processed is seen by `send`, and needs no further
-            // iteration.
-            shared.receive_thread_waker.take();
-            let is_tick = listener.receive(context);
-            shared.receive_thread_waker.register(context.waker());
-            listener.send(context, is_tick);
-            if shared.is_stopped.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
-        }))
-    }
-
-    /// Processes datagrams and timers, and delivers the messages. Returns whether a tick is due.
-    fn receive(&mut self, context: &mut Context<'_>) -> bool {
-        let shared = self.shared;
-        if self.socket_watch.take_readable(context) {
-            shared.socket.receive(&mut self.incoming);
-        }
-        let now = Instant::now();
-        let is_tick = now >= self.next_tick_at;
-        let mut queues = shared.queues.lock();
-        queues.receive_thread_wake_at = None;
-        self.incoming.datagrams.drain(..).for_each(|datagram| queues.queue_datagram(datagram));
-        for at in 0..queues.node_count() {
-            // A tick polls every node, so that idle connections are also checked against the allowlist.
-            let Some(mut connections) = queues.borrow_to_receive(at, (!is_tick).then_some(now)) else {
-                continue;
-            };
-            MutexGuard::unlocked(&mut queues, || {
-                // A sender may have used the connections since `now`, and their clock must not go back.
-                let now = Instant::now();
-                connections.receive(
-                    now,
-                    &shared.receiver,
-                    &self.resolver,
-                    &mut self.outgoing,
-                    &mut self.messages,
-                );
-            });
-            queues.give_back(at, connections, None, shared.send_pacing());
-        }
-        drop(queues);
-        if !self.messages.is_empty() {
-            shared.receiver.deliver(&mut self.messages);
-        }
-        is_tick
-    }
-
-    fn send(&mut self, context: &mut Context<'_>, is_tick: bool) {
-        let now = Instant::now();
-        if is_tick {
-            (self.next_tick_at, self.tick_count) = (now + TICK_INTERVAL, self.tick_count.wrapping_add(1));
-            self.shared.receiver.tick(self.tick_count.is_multiple_of(TICKS_PER_RESEND));
-        }
-        let mut queues = self.shared.queues.lock();
-        if is_tick {
-            self.shared.max_batches_in_flight.store(batches_per_round_trip(&mut queues), Ordering::Relaxed);
-        }
-        if queues.next_slow_segment_send_at.take_if(|trail_at| *trail_at <= now).is_some() {
-            queues.schedule_drain(SendPacing::RemainingSegments);
-        }
-        if self.shared.is_receive_thread_notified.swap(false, Ordering::AcqRel) || is_tick {
-            queues.schedule_drain(if is_tick { SendPacing::All } else { self.shared.send_pacing() });
-        }
-        self.shared.send_queued(&mut queues, INLINE_COMPRESSION_BYTES, &mut self.outgoing);
-        let deadline = queues.deadline(self.next_tick_at);
-        queues.receive_thread_wake_at = Some(deadline);
-        drop(queues);
-        self.shared.socket.send(&mut self.outgoing);
-        self.socket_watch.arm(context, deadline);
-    }
 }
 
 #[cfg(test)]

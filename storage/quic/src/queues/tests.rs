@@ -24,12 +24,16 @@ impl AddressDirectory for Addresses {
 
 /// Queues for three nodes that are being dialled and have nothing to do until the returned time.
 fn idle_queues() -> (Queues, Instant) {
+    idle_queues_for_cores(2)
+}
+
+fn idle_queues_for_cores(cores: usize) -> (Queues, Instant) {
     let home = tempfile::tempdir().expect("a temporary directory");
     tls::issue_certificates(home.path(), &[MemberName::Writer]).expect("certificates");
     let identity = Identity::load(home.path(), MemberName::Writer).expect("issued");
     let socket = Socket::bind(([127, 0, 0, 1], 0).into()).expect("a socket");
     let template = Endpoint::new(&identity, &socket, None).expect("an endpoint");
-    let mut queues = Queues::new(template, &[0, 1, 2].map(NodeId::new), ThreadCounts::for_cores(2));
+    let mut queues = Queues::new(template, &[0, 1, 2].map(NodeId::new), ThreadCounts::for_cores(cores));
     let (resolver, receiver) =
         (Resolver::start(Arc::new(Addresses)).expect("a thread"), NodeMessageReceiver::new());
     let (timeout, later) =
@@ -51,7 +55,7 @@ fn idle_queues() -> (Queues, Instant) {
         queues.give_back(at, connections, Some(later), PACE);
     }
     assert_eq!(queues.drains.pop_front(), Some(PACE), "the routes have changed");
-    assert_eq!(queues.deadline(later), later);
+    assert_eq!(queues.deadline(0, later), later);
     (queues, later)
 }
 
@@ -87,11 +91,11 @@ fn messages_for_borrowed_connections_wait_in_order_and_do_not_delay_other_nodes(
     let borrowed = borrow(&mut queues, 0);
     [2, 3].into_iter().for_each(|bytes| queues.queue_message(NodeId::new(0), records(bytes)));
     assert!(queues.borrow_to_transmit(0).is_none());
-    assert_eq!(queues.deadline(later), later, "waking the receive thread would not help");
+    assert_eq!(queues.deadline(0, later), later, "waking the receive thread would not help");
     let other = borrow(&mut queues, 1);
     queues.give_back(1, other, None, PACE);
     queues.give_back(0, borrowed, None, PACE);
-    assert!(queues.can_send() && queues.deadline(later) < later);
+    assert!(queues.can_send() && queues.deadline(0, later) < later);
     assert_eq!(queues.borrow_to_transmit(0).expect("available").outbox, [records(2), records(3)]);
 }
 
@@ -99,12 +103,12 @@ fn messages_for_borrowed_connections_wait_in_order_and_do_not_delay_other_nodes(
 fn datagrams_for_borrowed_connections_are_bounded_and_go_before_messages() {
     let (mut queues, later) = idle_queues();
     let borrowed = borrow(&mut queues, 2);
-    (0..10).for_each(|_| queues.queue_datagram(datagram(4002, MAX_QUEUED_DATAGRAM_BYTES / 8)));
+    (0..10).for_each(|_| queues.queue_datagram(0, datagram(4002, MAX_QUEUED_DATAGRAM_BYTES / 8)));
     queues.queue_message(NodeId::new(2), records(1));
     assert!(queues.borrow_to_receive(2, None).is_none());
-    assert_eq!(queues.deadline(later), later);
+    assert_eq!(queues.deadline(0, later), later);
     queues.give_back(2, borrowed, None, PACE);
-    assert!(queues.deadline(later) < later && queues.borrow_to_transmit(2).is_none());
+    assert!(queues.deadline(0, later) < later && queues.borrow_to_transmit(2).is_none());
     let connections = queues.borrow_to_receive(2, Some(Instant::now())).expect("available");
     assert_eq!(connections.inbox.len(), 8);
     queues.give_back(2, connections, None, PACE);
@@ -114,7 +118,7 @@ fn datagrams_for_borrowed_connections_are_bounded_and_go_before_messages() {
 #[test]
 fn a_datagram_goes_to_every_node_that_has_its_address() {
     let (mut queues, _) = idle_queues();
-    [4001, 4009].into_iter().for_each(|port| queues.queue_datagram(datagram(port, 100)));
+    [4001, 4009].into_iter().for_each(|port| queues.queue_datagram(0, datagram(port, 100)));
     let received =
         [0, 1, 2].map(|at| queues.borrow_to_receive(at, Some(Instant::now())).map(|node| node.inbox.len()));
     assert_eq!(received, [Some(1), Some(1), None]);
@@ -131,4 +135,20 @@ fn no_batches_are_fetched_while_many_wait_for_borrowed_connections() {
     assert!(!queues.can_drain());
     queues.give_back(0, borrowed, None, PACE);
     assert!(queues.borrow_to_transmit(0).is_some() && queues.can_drain());
+}
+
+#[test]
+fn only_the_thread_that_has_work_is_woken() {
+    let (mut queues, later) = idle_queues_for_cores(12);
+    let mut check = |change: &dyn Fn(&mut Queues), expect: &[usize]| {
+        queues.receive_thread_wake_times.fill(Some(later));
+        change(&mut queues);
+        assert_eq!(Vec::from_iter(queues.take_threads_to_wake()), expect);
+        assert_eq!(queues.take_threads_to_wake().count(), 0, "a thread is woken once");
+    };
+    check(&|_| {}, &[]);
+    // Node 0 has the same address, and another socket.
+    check(&|queues| queues.queue_datagram(1, datagram(4001, 100)), &[1]);
+    check(&|queues| queues.queue_message(NodeId::new(2), records(1)), &[1, 2]);
+    check(&|queues| queues.schedule_drain(PACE), &[MAIN_RECEIVE_THREAD, 1, 2]);
 }
