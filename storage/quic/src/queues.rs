@@ -9,18 +9,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use redoubt_node::log::compression::BlockCompressor;
-use redoubt_protocol::{Message, NodeId, SendPacing};
+use redoubt_protocol::{Message, NodeId, RecordBatch, SendPacing};
 
-use crate::batch_compression::CompressionQueue;
+use crate::batch_compression::{CompressionQueue, record_bytes};
 use crate::endpoint::Endpoint;
 use crate::node_connections::{NodeConnections, Route};
 use crate::socket::Datagram;
+use crate::thread_counts::ThreadCounts;
 
 /// No batches are fetched from the volume while this many bytes of records are queued for one node. Flow control only
 /// holds back what has reached the node's connections.
 const MAX_QUEUED_RECORD_BYTES: usize = 1 << 20;
 /// The maximum number of received bytes that wait for one node's connections. Further datagrams count as lost.
 const MAX_QUEUED_DATAGRAM_BYTES: usize = 8 << 20;
+/// The receive thread that also does the work which belongs to no node: the volume's ticks, and drains that no other
+/// thread does.
+pub(crate) const MAIN_RECEIVE_THREAD: usize = 0;
 
 pub(crate) struct Queues {
     /// An endpoint without connections, whose configuration each node's endpoint gets.
@@ -31,21 +35,18 @@ pub(crate) struct Queues {
     /// When records are next sent to the segments outside the fastest write quorum, or `None` if they have been sent
     /// everything.
     pub(crate) next_slow_segment_send_at: Option<Instant>,
-    /// When the receive thread's timer wakes it, or `None` while it is awake.
-    pub(crate) receive_thread_wake_at: Option<Instant>,
-    /// Pending requests to collect outgoing messages from the volume client. They are put off while a batch of records
-    /// is waiting to be compressed, so that the next batches grow meanwhile.
+    /// When each receive thread's timer wakes it, or `None` while it is awake.
+    pub(crate) receive_thread_wake_times: Vec<Option<Instant>>,
+    /// Pending requests to collect outgoing messages from the volume client. They are put off while every compressor
+    /// has a batch of records, so that the next batches grow meanwhile.
     pub(crate) drains: VecDeque<SendPacing>,
+    /// The buffer that a thread borrows in order to fetch and encode batches, or `None` while one has it. There is only
+    /// one, which keeps the batches in order.
+    pub(crate) fetch_buffer: Option<Vec<(NodeId, Message)>>,
     pub(crate) compression_queue: CompressionQueue,
-    /// The packer, or `None` while a thread has borrowed it.
-    pub(crate) packer: Option<Box<Packer>>,
-}
-
-/// What a thread borrows in order to fetch, encode or compress batches. There is only one, which keeps them in order.
-#[derive(Default)]
-pub(crate) struct Packer {
-    pub(crate) compressor: BlockCompressor,
-    pub(crate) fetched_messages: Vec<(NodeId, Message)>,
+    /// The compressors that no thread has borrowed. There is one for each packing thread.
+    pub(crate) idle_compressors: Vec<BlockCompressor>,
+    compressor_count: usize,
 }
 
 struct NodeQueue {
@@ -73,16 +74,18 @@ impl NodeQueue {
 }
 
 impl Queues {
-    pub(crate) fn new(template: Endpoint, nodes: &[NodeId]) -> Self {
+    pub(crate) fn new(template: Endpoint, nodes: &[NodeId], threads: ThreadCounts) -> Self {
         let mut queues = Self {
             template,
             nodes: Vec::new(),
             routes: Arc::default(),
             next_slow_segment_send_at: None,
-            receive_thread_wake_at: None,
+            receive_thread_wake_times: vec![None; threads.receiving],
             drains: VecDeque::new(),
+            fetch_buffer: Some(Vec::new()),
             compression_queue: CompressionQueue::default(),
-            packer: Some(Box::default()),
+            idle_compressors: (0..threads.packing).map(|_| BlockCompressor::default()).collect(),
+            compressor_count: threads.packing,
         };
         nodes.iter().for_each(|node| queues.add_node(*node, Vec::new()));
         queues
@@ -109,6 +112,16 @@ impl Queues {
         self.nodes.len()
     }
 
+    /// The index of the receive thread, and of the socket, that the node with the index `at` belongs to.
+    pub(crate) fn thread_of_node(&self, at: usize) -> usize {
+        at % self.receive_thread_wake_times.len()
+    }
+
+    /// The indexes of a receive thread's nodes.
+    pub(crate) fn nodes_of_thread(&self, thread: usize) -> impl Iterator<Item = usize> + use<> {
+        (thread..self.nodes.len()).step_by(self.receive_thread_wake_times.len())
+    }
+
     pub(crate) fn schedule_drain(&mut self, pace: SendPacing) {
         if !self.drains.contains(&pace) {
             self.drains.push_back(pace);
@@ -118,9 +131,14 @@ impl Queues {
     /// Whether a drain is scheduled and can start now.
     pub(crate) fn can_drain(&self) -> bool {
         !self.drains.is_empty()
-            && self.packer.is_some()
-            && self.compression_queue.next_batch_to_compress().is_none()
+            && self.fetch_buffer.is_some()
+            && self.compression_queue.has_room(self.compressor_count)
             && self.nodes.iter().all(|node| node.record_bytes < MAX_QUEUED_RECORD_BYTES)
+    }
+
+    /// The batch whose compression can start now, if any.
+    pub(crate) fn next_batch_to_compress(&self) -> Option<&RecordBatch> {
+        self.compression_queue.next_batch().filter(|_| !self.idle_compressors.is_empty())
     }
 
     /// Queues a message for a node. Page read requests skip ahead of record batches that are still being compressed.
@@ -137,19 +155,17 @@ impl Queues {
             // The node has joined the cluster since this transport started.
             return self.add_node(node, vec![message]);
         };
-        self.nodes[at].record_bytes += match &message {
-            Message::Append(append) => append.batch.as_ref().map_or(0, |batch| batch.bytes().len()),
-            Message::CompressedAppend(append) => append.compressed_blocks.len(),
-            _ => 0,
-        };
+        self.nodes[at].record_bytes += record_bytes(&message);
         self.nodes[at].messages.push(message);
     }
 
-    /// Queues a datagram for the node that has its source address. If a node listens where another one used to, both
-    /// get it, and the other one does not know its connection ID.
-    pub(crate) fn queue_datagram(&mut self, datagram: Datagram) {
+    /// Queues a datagram for the thread's node that has its source address. If a node listens where another one used
+    /// to, both get it, and the other one does not know its connection ID.
+    pub(crate) fn queue_datagram(&mut self, thread: usize, datagram: Datagram) {
         let (source, bytes) = (datagram.0.addr, datagram.1.len());
         let mut nodes = (self.routes.iter().zip(&mut self.nodes))
+            .skip(thread)
+            .step_by(self.receive_thread_wake_times.len())
             .filter(|(route, node)| {
                 route.has_address(source) && node.datagram_bytes < MAX_QUEUED_DATAGRAM_BYTES
             })
@@ -221,14 +237,32 @@ impl Queues {
         self.can_drain() || self.nodes.iter().any(NodeQueue::can_transmit)
     }
 
-    /// The time at which the receive thread is next needed, at most `latest`. Borrowed connections do not count, so a
-    /// thread must check this after it has returned some.
-    pub(crate) fn deadline(&self, latest: Instant) -> Instant {
-        let available = || self.nodes.iter().filter(|node| node.connections.is_some());
-        if self.can_send() || available().any(|node| !node.datagrams.is_empty()) {
+    /// The time at which a receive thread is next needed, at most `latest`.
+    pub(crate) fn deadline(&self, thread: usize, latest: Instant) -> Instant {
+        let is_main = thread == MAIN_RECEIVE_THREAD;
+        let available = || {
+            self.nodes_of_thread(thread).map(|at| &self.nodes[at]).filter(|node| node.connections.is_some())
+        };
+        if is_main && self.can_drain()
+            || available().any(|node| node.can_transmit() || !node.datagrams.is_empty())
+        {
             return latest.min(Instant::now());
         }
-        available().map(|node| node.deadline).chain(self.next_slow_segment_send_at).fold(latest, Instant::min)
+        let slow_segment_send_at = self.next_slow_segment_send_at.filter(|_| is_main);
+        available().map(|node| node.deadline).chain(slow_segment_send_at).fold(latest, Instant::min)
+    }
+
+    /// Returns the receive threads that are now needed before their timers expire, and marks them as awake. Borrowed
+    /// connections do not count, so a thread must call this after it has returned some.
+    pub(crate) fn take_threads_to_wake(&mut self) -> impl Iterator<Item = usize> + use<> {
+        let (threads, mut mask) = (0..self.receive_thread_wake_times.len(), 0_u32);
+        for thread in threads.clone() {
+            if self.receive_thread_wake_times[thread].is_some_and(|at| self.deadline(thread, at) < at) {
+                self.receive_thread_wake_times[thread] = None;
+                mask |= 1 << thread;
+            }
+        }
+        threads.filter(move |thread| mask & (1 << thread) != 0)
     }
 }
 
