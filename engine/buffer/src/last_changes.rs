@@ -44,7 +44,7 @@ impl LastChangeLsns {
         Lsn::new(child_for_page(leaf, page, 0).load(Ordering::Acquire))
     }
 
-    /// Records a change of the page. The caller must ensure that no other thread can read the page meanwhile.
+    /// Records a change of the page. The caller must ensure that no thread can read the page as it was before.
     #[inline]
     pub(crate) fn record(&self, page: PageId, lsn: Lsn) {
         if let Some(root) = self.root.get()

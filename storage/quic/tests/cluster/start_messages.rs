@@ -62,7 +62,7 @@ impl Cluster {
     fn with_groups(group_count: u32) -> Self {
         let mut nodes =
             TestNodes::start_with_options(ShardOptions { chunk_bytes: 4 << 20, ..ShardOptions::default() });
-        nodes.has_tail_segments = true;
+        (nodes.has_tail_segments, nodes.writer_cores) = (true, 2);
         let (receiver, transport) = nodes.connect();
         let volume = nodes.create_volume_over(Arc::clone(&transport), &receiver);
         let volume_epoch = volume.status().volume_epoch;
