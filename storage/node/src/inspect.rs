@@ -82,7 +82,7 @@ impl<S: Storage> Inspector<S> {
     pub async fn intact_records(&self) -> Result<Vec<(PageId, Lsn)>, ShardError> {
         let mut records = Vec::new();
         for chunk in self.log.chunks() {
-            let mut entries = self.log.index_entries(&chunk).await?;
+            let mut entries = self.log.surviving_index_entries(&chunk).await?;
             entries.sort_by_key(|entry| entry.first_sector);
             for block in entries.chunk_by(|a, b| a.first_sector == b.first_sector) {
                 for slot in block[0].copies.slots() {

@@ -121,6 +121,21 @@ impl<S: Storage> Log<S> {
         self.index_entries_for_pages(chunk, &(0..u64::MAX)).await
     }
 
+    /// Like [`Log::index_entries`], but if both the index and some records are damaged, returns the entries of the other
+    /// records. A page must not be built from those, because they may lack one of its records.
+    ///
+    /// # Errors
+    /// When the device fails.
+    pub async fn surviving_index_entries(&self, chunk: &Rc<Chunk>) -> Result<Vec<IndexEntry>, LogError> {
+        match self.index_entries(chunk).await {
+            Err(LogError::IndexLost(_)) => {
+                let scanned = self.rescan(chunk).await?;
+                Ok(self.index_from_scan(&scanned.bytes, &scanned.scan).sorted_entries())
+            }
+            entries => entries,
+        }
+    }
+
     /// Returns a chunk's index entries for a range of pages.
     ///
     /// # Errors

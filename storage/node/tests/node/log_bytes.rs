@@ -276,6 +276,8 @@ fn an_index_is_not_rebuilt_without_the_records_of_corrupt_blocks() {
         let (log, _) = reopen(&storage);
         let entries = expect_ready(log.index_entries(&log.chunks()[0]));
         assert!(matches!(entries, Err(LogError::IndexLost(0))), "at {at}");
+        let surviving = expect_ready(log.surviving_index_entries(&log.chunks()[0])).expect("scanned");
+        assert!(!surviving.is_empty(), "at {at}");
     }
 }
 
