@@ -90,10 +90,12 @@ fn an_incomplete_base_backup_is_not_read_on_demand() {
     let back_up = || {
         run_redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
         let all = archive_objects(&archive_folder(&home.0), "images");
+        // Two backups may start at the same LSN, so they are ordered by their serial numbers.
         let split = |path: &PathBuf| {
-            let mut fields = path.to_str().expect("UTF-8").rsplitn(3, '-').skip(1);
-            let part: u64 = fields.next().and_then(|part| part.parse().ok()).expect("a part");
-            (fields.next().expect("a base backup").to_owned(), part)
+            let mut fields = path.to_str().expect("UTF-8").rsplit('-').skip(1);
+            let mut number = || fields.next().and_then(|field| field.parse::<u64>().ok()).expect("a number");
+            let (part, serial) = (number(), number());
+            (serial, part)
         };
         let mut sorted = Vec::from_iter(all.into_iter().map(|path| (split(&path), path)));
         sorted.sort();
