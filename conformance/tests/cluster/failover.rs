@@ -4,6 +4,9 @@ use crate::{Cluster, INSTANCE_AND_ROLE_QUERY, wait};
 use redoubt_conformance::raw_client::{encode_message, encode_packet};
 use redoubt_conformance::{members, read_metrics};
 
+/// 3,000 rows whose log, even compressed, is more than a paused reader's stream can hold.
+const NOISE_ROWS_QUERY: &str = "SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 3000) n, generate_series(1, 32) GROUP BY n";
+
 #[test]
 fn a_promoted_reader_keeps_its_sessions() {
     let cluster = Cluster::start(1, &[]);
@@ -17,7 +20,7 @@ fn a_promoted_reader_keeps_its_sessions() {
         .with_setup_sql("SELECT FROM t WHERE id = 1");
     // This is more log than a reader's stream buffers, so the rest has to be read from the nodes.
     let paused = cluster.pause("instance-2");
-    writer.run("INSERT INTO t (pad) SELECT repeat('x', 500) FROM generate_series(1, 3000)");
+    writer.run(&format!("INSERT INTO t (pad) {NOISE_ROWS_QUERY}"));
     cluster.kill("writer");
     drop(paused);
     cluster.connect_writer().assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
@@ -44,7 +47,7 @@ fn a_reader_that_missed_a_truncate_lock_fails_old_snapshots_after_failover() {
     let mut holder =
         cluster.connect_reader().with_setup_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
     let paused = cluster.pause("instance-2");
-    writer.run("INSERT INTO t SELECT repeat('x', 500) FROM generate_series(1, 3000)");
+    writer.run(&format!("INSERT INTO t {NOISE_ROWS_QUERY}"));
     writer.run("TRUNCATE t; INSERT INTO t VALUES ('new')");
     cluster.kill("writer");
     drop(paused);
