@@ -35,7 +35,7 @@ pub enum ShardError {
 impl ShardError {
     /// Whether the shard has stopped only because of damage that its next start repairs.
     pub fn is_repaired_by_restart(&self) -> bool {
-        matches!(self, Self::Log(LogError::IndexLost(_)))
+        matches!(self, Self::Log(LogError::IndexLost(_) | LogError::RecordsLost(_)))
     }
 }
 

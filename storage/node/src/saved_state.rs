@@ -129,9 +129,9 @@ async fn recover_node<S: Storage>(
     add_checkpointed_segments(&mut state, checkpoint, index)?;
     let recent = &scanned[scanned.partition_point(|chunk| chunk.generation < since)..];
     let lacks_recent_blocks = lacks_flushed_blocks(log, recent, since, log_end, index);
-    has_corruption |= lacks_recent_blocks;
-    let may_lack_blocks =
-        lacks_recent_blocks || may_have_hole_in_older_chunk(log, scanned, since, log_end, index);
+    let older_chunks = holes_in_older_chunks(log, scanned, since, log_end, index);
+    has_corruption |= lacks_recent_blocks || older_chunks.contains(&Some(true));
+    let may_lack_blocks = lacks_recent_blocks || older_chunks.iter().any(|has_hole| *has_hole != Some(false));
     for chunk in recent {
         for block in
             chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::StateChanges)
@@ -167,25 +167,26 @@ fn lacks_flushed_blocks<S: Storage>(
     })
 }
 
-/// Whether one of the node's blocks may be missing in a chunk before generation `since` that has no index on disk. Only
-/// the next chunk, or the slot that has ended this one, tells how many there were.
-fn may_have_hole_in_older_chunk<S: Storage>(
+/// Returns whether one of the node's blocks is missing, for each chunk before generation `since` that has no index on
+/// disk. That is unknown unless the next chunk, or the slot that has ended this one, tells how many there were.
+fn holes_in_older_chunks<S: Storage>(
     log: &Log<S>,
     scanned: &[ScannedChunk],
     since: LogGeneration,
     log_end: Option<LogEnd>,
     index: usize,
-) -> bool {
+) -> Vec<Option<bool>> {
     let find = |generation| scanned.iter().find(|chunk| chunk.generation == generation);
     let unindexed = log.chunks().into_iter().filter(|chunk| chunk.generation < since && !chunk.is_sealed());
-    unindexed.filter_map(|chunk| find(chunk.generation)).any(|chunk| {
+    let has_hole = |chunk: &ScannedChunk| {
         let next = find(chunk.generation.next());
         let by_next = next.and_then(|next| next.scan.previous_chunk_block_counts(&next.bytes));
         let by_slot = log_end.filter(|end| end.generation == chunk.generation).map(|end| end.blocks_per_node);
-        by_next
-            .or(by_slot)
-            .is_none_or(|counts| chunk.scan.has_corruption(log.nodes()[index], index, counts[index]))
-    })
+        let count = by_next.or(by_slot).map(|counts| counts[index]);
+        let has_hole = chunk.scan.has_corruption(log.nodes()[index], index, count.unwrap_or(0));
+        (has_hole || count.is_some()).then_some(has_hole)
+    };
+    unindexed.filter_map(|chunk| find(chunk.generation)).map(has_hole).collect()
 }
 
 /// Completes a node's state with the segments that have not changed since the checkpoint.

@@ -222,6 +222,9 @@ impl RecoveryCore {
         if let RejectReason::RecordsGarbageCollected { .. } = refused.reason {
             return self.request_page_images(refused);
         }
+        if let RejectReason::Behind { scl } = refused.reason {
+            return self.end_if_source_lost_records(refused, scl);
+        }
         let RejectReason::Fenced { current } = refused.reason else { return };
         if current > self.epoch && self.state != RecoveryState::Open {
             self.end_for_new_recovery(current);

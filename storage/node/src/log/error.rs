@@ -27,6 +27,9 @@ pub enum LogError {
     /// The index in this chunk file cannot be rebuilt, because some of its records are corrupt too.
     #[error("{} has damage both in its index and in its records", chunk_name(*.0))]
     IndexLost(u32),
+    /// A recovery cannot proceed without records that are corrupt in this chunk file.
+    #[error("{} has damage in records that a recovery needs", chunk_name(*.0))]
+    RecordsLost(u32),
     /// Reading from the device failed.
     #[error("reading the log failed: {0}")]
     ReadFailed(io::Error),

@@ -303,18 +303,23 @@ impl<S: Storage> Log<S> {
     }
 
     /// Scans a full log chunk, starting at the first block that has a record above `lsn`. That is usually one of the
-    /// chunk's last few blocks.
+    /// chunk's last few blocks. Also returns whether a block with such a record is missing.
     ///
     /// # Errors
     /// When the device fails.
-    pub async fn rescan_above_lsn(&self, chunk: &Rc<Chunk>, lsn: Lsn) -> Result<ScannedChunk, LogError> {
+    pub async fn rescan_above_lsn(
+        &self,
+        chunk: &Rc<Chunk>,
+        lsn: Lsn,
+    ) -> Result<(ScannedChunk, bool), LogError> {
         let entries = match self.index_entries(chunk).await {
-            Err(LogError::IndexLost(_)) => return self.rescan(chunk).await,
+            Err(LogError::IndexLost(_)) => return Ok((self.rescan(chunk).await?, true)),
             entries => entries?,
         };
         let end = chunk.data_end.get();
-        let above = entries.iter().filter(|entry| entry.lsn > lsn);
-        let from = above.map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
+        let mut above = entries.iter().filter(|entry| entry.lsn > lsn);
+        let from =
+            above.clone().map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
         let from = from - from % IO_ALIGNMENT;
         let (mut bytes, bad) = self.read(chunk.file_number, from, end - from).await?;
         let file_offset = self.chunk_offset(chunk.file_number) + from as u64;
@@ -326,8 +331,12 @@ impl<S: Storage> Log<S> {
         if bad.len() > usize::from(self.has_redundant_copies(&scan)) {
             return Err(possible_lost_write_error(chunk.file_number));
         }
+        let is_found =
+            |offset| scan.blocks.binary_search_by_key(&offset, |block| from + block.offset).is_ok();
+        let lacks_block =
+            above.any(|entry| !entry.copies.slots().any(|slot| is_found(entry.block_offset(slot))));
         scan.substitute_surviving_copies(&self.config.nodes, from);
-        Ok(ScannedChunk { generation: chunk.generation, bytes, scan })
+        Ok((ScannedChunk { generation: chunk.generation, bytes, scan }, lacks_block))
     }
 
     /// Whether the log chunk was written with redundant copies of its blocks, so that it survives the loss of any one

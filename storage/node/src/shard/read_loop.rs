@@ -302,6 +302,9 @@ impl<S: Storage> Shard<S> {
             if !at_hand {
                 let location = RecordLocation { chunk, entry };
                 let Some(copy) = self.read_block_or_record_damage(slot, address, &location).await? else {
+                    if !is_for_peer {
+                        self.stop_if_recovery_is_blocked(address.pg, &location)?;
+                    }
                     return Ok(Err(RejectReason::Damaged));
                 };
                 block = Some((location, copy));

@@ -1,7 +1,7 @@
 //! Tracks detected damage, and repairs it from the other nodes of the shard.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use redoubt_io::Storage;
@@ -26,6 +26,8 @@ use crate::pages::error::StoreError;
 use crate::pages::staging::StagedUpdates;
 
 const MAX_DAMAGE_WARNINGS: u64 = 100;
+/// A recovery asks its sources in turn. If it asks for the same corrupt block in this many periodic ticks, it has no other.
+const TICKS_UNTIL_RECOVERY_IS_BLOCKED: usize = 3;
 
 /// The state of finding and repairing damage.
 #[derive(Default)]
@@ -43,6 +45,8 @@ pub(super) struct RepairState {
     pub(super) last_notice_tick: Cell<u64>,
     damage: RefCell<UnrepairedDamage>,
     recent_damage: RefCell<RecentDamage>,
+    /// The periodic ticks in which a recovery has asked for a corrupt block, by generation and first sector.
+    refused_fetches: RefCell<BTreeMap<(LogGeneration, u32), BTreeSet<u64>>>,
     are_stores_checked: Cell<bool>,
     are_all_segments_clean: Cell<bool>,
 }
@@ -161,6 +165,28 @@ impl<S: Storage> Shard<S> {
             }
             self.update_counters(|counters| counters.damage_found_count += 1);
             self.background_loop_wakeup.set();
+        }
+    }
+
+    /// Notes that a recovery has asked for a record in a corrupt block. Above the VDL no peer may have that record, and
+    /// every recovery would decide on it again. Only a start can lower the SCL, so a node that is alone in its shard stops.
+    pub(super) fn stop_if_recovery_is_blocked(
+        &self,
+        pg: PgId,
+        found: &RecordLocation,
+    ) -> Result<(), LogError> {
+        if self.nodes.len() > 1
+            || self.with_single_node_segment(pg, |core| core.persisted_positions().vdl)
+                >= Some(found.entry.lsn)
+        {
+            return Ok(());
+        }
+        let mut refused = self.repairs.refused_fetches.borrow_mut();
+        let ticks = refused.entry((found.chunk.generation, found.entry.first_sector)).or_default();
+        ticks.insert(self.handle.periodic_ticks());
+        match ticks.len() < TICKS_UNTIL_RECOVERY_IS_BLOCKED {
+            true => Ok(()),
+            false => Err(LogError::RecordsLost(found.chunk.file_number)),
         }
     }
 

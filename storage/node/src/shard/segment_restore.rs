@@ -39,6 +39,7 @@ pub(super) async fn restore_segments<S: Storage>(
         .map(|(node, recovered)| segments_at_restore_points(node, recovered))
         .collect();
     let restore_points = restore_points_by_chunk(log, &restoring);
+    let mut chunks_with_holes = Vec::new();
     for chunk in log.chunks() {
         let mut restore = |chunk: &ScannedChunk| {
             for (slot, (node, segments)) in nodes.iter().zip(&mut restoring).enumerate() {
@@ -49,8 +50,9 @@ pub(super) async fn restore_segments<S: Storage>(
             Ok(at) => restore(&scanned[at]),
             Err(at) => {
                 let Some(above) = restore_points.get(&chunk.generation) else { continue };
-                let part = log.rescan_above_lsn(&chunk, *above).await?;
+                let (part, lacks_block) = log.rescan_above_lsn(&chunk, *above).await?;
                 restore(&part);
+                chunks_with_holes.extend(lacks_block.then_some(chunk));
                 if part.scan.blocks.iter().any(|block| block.has_damaged_copies) {
                     scanned.insert(at, part);
                 }
@@ -61,8 +63,12 @@ pub(super) async fn restore_segments<S: Storage>(
     for (slot, (node, segments)) in nodes.iter().zip(restoring).enumerate() {
         let store = Rc::clone(&node.store.borrow());
         for (segment, RestoringSegment { mut core, applied_lsn, saved_complete_lsn, is_valid }) in segments {
+            // The saved state does not tell how far the segment had acknowledged records above its restore point.
+            let pg = core.control_state().address.pg;
+            let last_lsns = chunks_with_holes.iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1));
+            let expected_lsn = last_lsns.fold(saved_complete_lsn, Lsn::max);
             // The log does not keep the records of a segment that has left its group.
-            let has_lost_records = core.scl() < saved_complete_lsn && !core.is_removed_from_group();
+            let has_lost_records = core.scl() < expected_lsn && !core.is_removed_from_group();
             corrupt_nodes |= u8::from(has_lost_records) << slot;
             let is_valid = is_valid && !has_lost_records;
             core.on_coalesced(applied_lsn.min(core.max_coalescible_lsn()));

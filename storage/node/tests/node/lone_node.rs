@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use redoubt_crash_sim::CrashSimStorage;
@@ -166,8 +167,7 @@ impl LoneNode {
         status.expect("a status")
     }
 
-    /// Appends the record with this LSN, and says that all earlier ones are durable. Returns the reason if it is rejected.
-    fn append(&mut self, lsn: u64) -> Option<RejectReason> {
+    fn append_request(&self, lsn: u64, vdl: u64) -> Append {
         let (mut ops, mut batch) = (OpsBuf::new(), BatchBuilder::default());
         ops.push(&Op::Initialise { kind: PageKind::new(7), special: &[] });
         let previous = Lsn::new(lsn - 1);
@@ -182,10 +182,17 @@ impl LoneNode {
         };
         batch.push(&header, ops.as_bytes());
         let (to, epochs, batch) = (self.own, self.epochs, batch.take());
-        let append = Append { to, epochs, vdl: previous, pg_tail: previous, read_floor: Lsn::ZERO, batch };
-        self.send(Message::Append(append)).into_iter().find_map(|message| match message {
-            Message::Rejected(refused) if refused.request == RequestId::new(0) => Some(refused.reason),
-            _ => None,
+        let vdl = Lsn::new(vdl);
+        Append { to, epochs, vdl, pg_tail: vdl, read_floor: Lsn::ZERO, batch }
+    }
+
+    /// Appends the record with this LSN, and says that all earlier ones are durable. Returns the reason if it is rejected.
+    fn append(&mut self, lsn: u64) -> Option<RejectReason> {
+        self.send(Message::Append(self.append_request(lsn, lsn - 1))).into_iter().find_map(|message| {
+            match message {
+                Message::Rejected(refused) if refused.request == RequestId::new(0) => Some(refused.reason),
+                _ => None,
+            }
         })
     }
 
@@ -311,6 +318,69 @@ fn a_node_with_a_corrupt_log_votes_only_once_it_has_what_its_peers_have() {
         node.restart();
         assert_eq!(node.status().is_undamaged, is_repaired);
     }
+}
+
+/// Returns a node with the records 1 and 2, of which the second is corrupt and above the VDL.
+fn node_with_corrupt_last_record(restart_count: usize) -> (LoneNode, String) {
+    let mut node = LoneNode::new(1, first_membership());
+    node.append(1);
+    let file = node.newest_chunk_file();
+    let before = node.storage.durable_contents(&file).expect("it exists");
+    node.append(2);
+    let after = node.storage.durable_contents(&file).expect("it exists");
+    let at = before.iter().zip(&after).position(|(before, after)| before != after).expect("it was written");
+    // After each start, a record above a gap begins a new chunk.
+    for lsn in (4..).take(restart_count) {
+        node.restart();
+        node.send(Message::Append(node.append_request(lsn, 1)));
+    }
+    node.storage.damage(&file, at as u64, &[0x5a; 8]);
+    (node, file)
+}
+
+#[test]
+fn a_start_notices_a_corrupt_last_record_in_an_older_chunk() {
+    for has_index in [true, false] {
+        let (mut node, file) = node_with_corrupt_last_record(2);
+        assert_ne!(node.newest_chunk_file(), file);
+        if !has_index {
+            node.storage.damage(&file, CHUNK_BYTES as u64 - 512, &[0; 512]);
+        }
+        for _ in 0..2 {
+            node.restart();
+            let status = node.status();
+            assert_eq!((status.is_undamaged, status.scl.get()), (false, 1), "has_index: {has_index}");
+        }
+    }
+}
+
+#[test]
+fn a_node_starts_again_if_a_recovery_keeps_asking_for_a_corrupt_record() {
+    let (mut node, _) = node_with_corrupt_last_record(0);
+    node.seal(3);
+    let fetch = Message::FetchRecords(FetchRecords {
+        to: node.own,
+        request: RequestId::new(7),
+        volume_epoch: VolumeEpoch::new(3),
+        after_lsn: Lsn::new(1),
+        upto_lsn: Lsn::new(2),
+        max_bytes: 1 << 20,
+    });
+    let rejection = |node: &mut LoneNode| match node.send(fetch.clone()).as_slice() {
+        [Message::Rejected(refused)] => refused.reason,
+        other => panic!("{other:?}"),
+    };
+    for _ in 0..2 {
+        // Requests within one tick come from several lagging segments.
+        assert_eq!([rejection(&mut node), rejection(&mut node)], [RejectReason::Damaged; 2]);
+        node.gossip(1, |_| None);
+    }
+    node.handle.send(SenderId::new(1), fetch.clone());
+    let ended = (0..100).map(|_| poll_once(node.running.as_mut())).find(Poll::is_ready);
+    assert!(matches!(ended, Some(Poll::Ready(Err(error))) if error.is_repaired_by_restart()));
+    node.restart();
+    assert_eq!(rejection(&mut node), RejectReason::Behind { scl: Lsn::new(1) });
+    assert!(!node.status().is_undamaged);
 }
 
 #[test]

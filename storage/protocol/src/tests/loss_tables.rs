@@ -294,6 +294,29 @@ fn a_recovery_ends_if_only_another_one_can_use_the_available_write_quorum() {
 }
 
 #[test]
+fn a_recovery_ends_if_its_source_has_lost_records() {
+    let membership = six_members(1);
+    for (reason, has_ended) in [(RejectReason::Behind { scl: lsn(5) }, true), (RejectReason::Damaged, false)]
+    {
+        let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);
+        for segment in 1..=6 {
+            let Message::SealReport(mut sent) = report(segment, &membership, true) else { unreachable!() };
+            if segment == 1 {
+                (sent.scl, sent.chain_base_lsn, sent.persisted_vdl) = (lsn(6), lsn(6), lsn(6));
+            }
+            recovery.on_message(&Message::SealReport(sent));
+        }
+        let fetch = core::iter::from_fn(|| recovery.poll_output()).find_map(|(_, message)| match message {
+            Message::FetchRecords(fetch) => Some(fetch),
+            _ => None,
+        });
+        let FetchRecords { to: from, request, .. } = fetch.expect("the others lack a record");
+        recovery.on_message(&Message::Rejected(Rejected { from, request, reason }));
+        assert_eq!(*recovery.state() == RecoveryState::Fenced(epoch(4)), has_ended, "{reason:?}");
+    }
+}
+
+#[test]
 fn a_damaged_report_needs_the_same_confirmation_as_a_missing_one() {
     let membership = six_members(1);
     let mut recovery = RecoveryCore::start(epoch(4), 100, vec![Arc::clone(&membership)]);

@@ -49,6 +49,17 @@ impl RecoveryCore {
         }
     }
 
+    /// Ends the recovery if a segment that it copies from has fewer records than it had reported, as after a restart that
+    /// has found corruption. The decision may rest on that report (README, rule 33).
+    pub(super) fn end_if_source_lost_records(&mut self, refused: &Rejected, scl: Lsn) {
+        let Some(group) = self.groups.get_mut(refused.from.pg.get() as usize) else { return };
+        let is_fetch =
+            self.state == RecoveryState::Copying && group.segment_for_request(refused.request).is_some();
+        if is_fetch && group.segment_mut(refused.from.segment).is_some_and(|source| source.scl > Some(scl)) {
+            self.end_for_new_recovery(self.epoch);
+        }
+    }
+
     /// Ends the recovery. If `newest_epoch` is its own, the driver may start another one.
     pub(super) fn end_for_new_recovery(&mut self, newest_epoch: VolumeEpoch) {
         self.state = RecoveryState::Fenced(newest_epoch);

@@ -50,6 +50,18 @@ fn commits_resume_after_a_recovery_loses_its_sources() {
     }
 }
 
+/// In this seed, one of the two segments with a recovery's last records dies, and the other finds them corrupt.
+#[test]
+fn commits_resume_after_a_recovery_finds_its_source_corrupt() {
+    let options = Options {
+        has_tail_segments: true,
+        has_compressed_images: true,
+        bundles_messages: true,
+        ..Options::default()
+    };
+    assert_eq!(run(5025, &options, Trace::Off).failure, None);
+}
+
 /// In this seed, a segment has hundreds of gaps, and is nearly always flushing when its neighbours are compared.
 #[test]
 fn an_embedded_segment_fills_many_gaps_under_load() {
