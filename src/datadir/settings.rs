@@ -385,12 +385,12 @@ pub(crate) fn node_prefetch_bytes(shards: usize) -> usize {
     (available_memory_bytes() as usize / 128 / shards.max(1)).min(128 << 20)
 }
 
-/// Returns the size of the cache in which an embedded cluster keeps log records until they are coalesced. Its six
-/// storage nodes share this cache, so it takes less memory than six copies in the kernel's cache would.
+/// Returns the size of the cache in which an embedded cluster keeps log records until they are coalesced. The log
+/// has three copies of each record, and this cache has one.
 fn embedded_record_cache_bytes(settings: &Settings) -> usize {
     let bytes = |parameter| usize::try_from(settings.int(parameter) * 1024).ok().filter(|bytes| *bytes > 0);
     let buffer_bytes = settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES;
-    (bytes(Parameter::LogLazySize).unwrap_or(0) / 5)
+    (bytes(Parameter::LogLazySize).unwrap_or(0) / 5 * 2)
         .min(buffer_bytes / 3)
         .min(bytes(Parameter::MemoryLimit).unwrap_or(usize::MAX) / 16)
 }

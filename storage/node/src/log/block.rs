@@ -7,7 +7,7 @@ use redoubt_crypto::{Cipher, TRAILER_BYTES};
 use redoubt_protocol::NodeId;
 
 use super::bytes::{u16_at, u32_at, u64_at};
-use super::entry::CopyHolderSet;
+use super::entry::{CopyHolderSet, LaneStride};
 use super::position::{LogGeneration, LogId, LogPosition};
 
 /// The size of a sector, which a device is assumed to write atomically.
@@ -58,7 +58,7 @@ pub struct BlockHeader {
     /// All of the log below this position was already flushed when the block was created.
     pub flushed_position: LogPosition,
     /// Where this log block's copies are; the same in every copy. The low 32 bits are the first copy's sector in the
-    /// log chunk, and the high bits are the number of sectors between copies. If `owning_nodes` is empty, this is the
+    /// log chunk, and the high bits are a [`LaneStride`]. If `owning_nodes` is empty, this is the
     /// records' segment ID instead.
     pub copy_layout: u64,
     /// The storage nodes that this block belongs to, among those that share the log. Empty in on-disk formats 2 and 3,
@@ -114,10 +114,13 @@ pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
 }
 
 impl BlockHeader {
-    /// Returns the offset of this block's first copy in the log chunk, and the distance between successive nodes'
-    /// copies, in bytes.
-    pub(super) fn first_copy_offset_and_stride(&self) -> (usize, usize) {
-        (self.copy_layout as u32 as usize * SECTOR_BYTES, (self.copy_layout >> 32) as usize * SECTOR_BYTES)
+    /// Returns the offset of this block's first copy in the log chunk.
+    pub(super) fn first_copy_offset(&self) -> usize {
+        self.copy_layout as u32 as usize * SECTOR_BYTES
+    }
+
+    pub(super) fn stride(&self) -> LaneStride {
+        LaneStride::from_bits((self.copy_layout >> 32) as u32)
     }
 
     /// Writes the header fields that are the same in every storage node's copy of the log block.

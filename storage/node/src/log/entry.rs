@@ -3,6 +3,7 @@
 use redoubt_page::{Lsn, PageId};
 
 use super::block::SECTOR_BYTES;
+pub use super::layout::LaneStride;
 
 /// The set of nodes that hold a copy of a block. Each node is identified by its slot, that is, its index in the log's
 /// node list.
@@ -41,8 +42,7 @@ impl CopyHolderSet {
         self.0 == 0
     }
 
-    /// Returns the position of one storage node's copy among the copies of a log block, in on-disk order. `slot` is the
-    /// node's index among those that share the log.
+    /// Returns a node's position among the holders. `slot` is the node's index among those that share the log.
     pub const fn copy_index(self, slot: usize) -> usize {
         (self.0 & ((1 << slot) - 1)).count_ones() as usize
     }
@@ -72,9 +72,9 @@ pub struct IndexEntry {
     pub copies: CopyHolderSet,
     /// The sector, counted from the chunk's start, at which the first copy of the block begins.
     pub first_sector: u32,
-    /// The number of sectors between consecutive copies of the record's log block. It is zero if a scan of the log
+    /// The distance between consecutive copies of the record's log block. It is zero if a scan of the log
     /// chunk found some copies missing; all nodes then read the same copy.
-    pub stride_sectors: u32,
+    pub stride: LaneStride,
     /// The payload size of the log block that holds the record.
     pub payload_bytes: u32,
     /// The byte offset of the record within its log block's payload.
@@ -89,8 +89,7 @@ impl IndexEntry {
     /// the shard.
     pub fn block_offset(&self, slot: usize) -> usize {
         assert!(self.copies.contains(slot), "asked for a copy that was not written");
-        (self.first_sector as usize + self.copies.copy_index(slot) * self.stride_sectors as usize)
-            * SECTOR_BYTES
+        self.first_sector as usize * SECTOR_BYTES + self.stride.lane_offset(self.copies, slot)
     }
 
     /// Encodes the entry in its on-disk format.
@@ -100,7 +99,7 @@ impl IndexEntry {
         out[0..8].copy_from_slice(&page_and_copies.to_le_bytes());
         out[8..16].copy_from_slice(&self.lsn.get().to_le_bytes());
         out[16..20].copy_from_slice(&self.first_sector.to_le_bytes());
-        out[20..24].copy_from_slice(&self.stride_sectors.to_le_bytes());
+        out[20..24].copy_from_slice(&self.stride.to_bits().to_le_bytes());
         out[24..28].copy_from_slice(&self.payload_bytes.to_le_bytes());
         out[28..32].copy_from_slice(&self.record_offset.to_le_bytes());
         out
@@ -114,7 +113,7 @@ impl IndexEntry {
             lsn: Lsn::new(super::bytes::u64_at(bytes, 8)),
             copies: CopyHolderSet::new(page_and_copies as u8),
             first_sector: super::bytes::u32_at(bytes, 16),
-            stride_sectors: super::bytes::u32_at(bytes, 20),
+            stride: LaneStride::from_bits(super::bytes::u32_at(bytes, 20)),
             payload_bytes: super::bytes::u32_at(bytes, 24),
             record_offset: super::bytes::u32_at(bytes, 28),
         }

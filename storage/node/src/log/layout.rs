@@ -1,7 +1,8 @@
 //! The on-disk layout of the blocks in one log write.
 //!
 //! Consecutive blocks that the same nodes store form a *run*. A run is written once per node, and these copies are the
-//! *lanes*, spaced at a fixed stride. A block of node state belongs to one node, but gets two lanes in a shared log.
+//! *lanes*, spaced at a fixed stride. If all six nodes store it, the two nodes of a zone share a lane, as they share a page
+//! store. A block of node state belongs to one node, but gets two lanes in a shared log.
 //! The first and last lanes share no device block, so one of them survives the loss of any single device block.
 
 use std::ops::Range;
@@ -18,6 +19,53 @@ use super::ring::{LogConfig, MAX_BLOCK_PAYLOAD_BYTES, WriteGroup};
 /// size of the block's batch directory.
 const BATCH_OVERHEAD_BYTES: usize = 64;
 
+const ZONE_COUNT: usize = 3;
+
+/// The distance between the lanes of a block, and whether each lane serves the two nodes of a zone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LaneStride(u32);
+
+impl LaneStride {
+    const ONE_LANE_PER_ZONE: u32 = 1 << 31;
+
+    /// Decodes the value in a block's header or in an index entry.
+    pub const fn from_bits(bits: u32) -> Self {
+        Self(bits)
+    }
+
+    /// Returns the stored value.
+    pub const fn to_bits(self) -> u32 {
+        self.0
+    }
+
+    /// Returns a stride of zero that is right for a new block with these holders.
+    fn for_holders(holders: CopyHolderSet) -> Self {
+        Self(if holders.len() == 2 * ZONE_COUNT { Self::ONE_LANE_PER_ZONE } else { 0 })
+    }
+
+    pub(super) fn with_bytes(self, bytes: usize) -> Self {
+        Self(self.0 & Self::ONE_LANE_PER_ZONE | (bytes / SECTOR_BYTES) as u32)
+    }
+
+    pub(super) fn bytes(self) -> usize {
+        (self.0 & !Self::ONE_LANE_PER_ZONE) as usize * SECTOR_BYTES
+    }
+
+    /// Returns the distance from the first lane to the lane of the node in this slot, in bytes.
+    pub(super) fn lane_offset(self, holders: CopyHolderSet, slot: usize) -> usize {
+        holders.copy_index(slot) % self.record_lane_count(holders) * self.bytes()
+    }
+
+    /// Returns how many copies a block has in a log that `nodes` storage nodes share.
+    pub(super) fn lane_count(self, kind: BlockKind, holders: CopyHolderSet, nodes: usize) -> usize {
+        if kind == BlockKind::Records { self.record_lane_count(holders) } else { nodes.min(2) }
+    }
+
+    fn record_lane_count(self, holders: CopyHolderSet) -> usize {
+        if self.0 & Self::ONE_LANE_PER_ZONE == 0 { holders.len() } else { ZONE_COUNT }
+    }
+}
+
 /// The position of a block and its copies, in bytes from the chunk's start.
 #[derive(Default)]
 pub(super) struct BlockPlacement {
@@ -28,13 +76,8 @@ pub(super) struct BlockPlacement {
     pub(super) directory_range: Range<usize>,
     pub(super) payload_bytes: usize,
     pub(super) offset: usize,
-    pub(super) stride: usize,
+    pub(super) stride: LaneStride,
     pub(super) copy_count: usize,
-}
-
-/// Returns how many copies of a log block are written to a log that `nodes` storage nodes share.
-pub(super) fn copy_count(kind: BlockKind, holders: CopyHolderSet, nodes: usize) -> usize {
-    if kind == BlockKind::Records { holders.len() } else { nodes.min(2) }
 }
 
 /// The layout of the blocks in one write. It is computed once, and used for sizing, encoding and indexing. Its vectors
@@ -55,16 +98,17 @@ impl WriteLayout {
         self.block_directories.clear();
         let holders = |group: &WriteGroup| (group.kind == BlockKind::Records).then_some(group.storing_nodes);
         for run in groups.chunk_by(|a, b| config.nodes.len() == 1 || holders(a) == holders(b)) {
-            let lanes = copy_count(run[0].kind, run[0].storing_nodes, config.nodes.len());
+            let stride = LaneStride::for_holders(holders(&run[0]).unwrap_or_default());
+            let lanes = stride.lane_count(run[0].kind, run[0].storing_nodes, config.nodes.len());
             let (first_block, run_at) = (self.blocks.len(), at);
             for block in split_into_blocks(run) {
                 at += self.push_block(config, block, at, lanes);
             }
             let lane_bytes = at - run_at;
             let apart = lane_bytes.next_multiple_of(IO_ALIGNMENT).div_ceil(lanes.max(2) - 1);
-            let stride = lane_bytes.max(apart.next_multiple_of(SECTOR_BYTES));
+            let stride = stride.with_bytes(lane_bytes.max(apart.next_multiple_of(SECTOR_BYTES)));
             self.blocks[first_block..].iter_mut().for_each(|block| block.stride = stride);
-            at = (at + (lanes - 1) * stride).next_multiple_of(IO_ALIGNMENT);
+            at = (at + (lanes - 1) * stride.bytes()).next_multiple_of(IO_ALIGNMENT);
         }
         self.end_offset = at;
     }
@@ -91,7 +135,7 @@ impl WriteLayout {
             directory_range: directory,
             payload_bytes,
             offset,
-            stride: 0,
+            stride: LaneStride::default(),
             copy_count,
         });
         block_bytes(payload_bytes)
@@ -146,7 +190,7 @@ impl BlockPlacement {
                 lsn: record.header.lsn,
                 copies,
                 first_sector: self.first_sector(),
-                stride_sectors: (self.stride / SECTOR_BYTES) as u32,
+                stride: self.stride,
                 payload_bytes: self.payload_bytes as u32,
                 record_offset: record_at as u32,
             };

@@ -12,7 +12,7 @@ use super::active::ActiveIndex;
 use super::batch_directory::records_offset;
 use super::block::{BlockHeader, BlockKind, SECTOR_BYTES, declared_block_bytes};
 use super::block_cache::LogBlockCache;
-use super::entry::CopyHolderSet;
+use super::entry::{CopyHolderSet, LaneStride};
 use super::error::LogError;
 use super::layout::BlockPlacement;
 use super::position::LogGeneration;
@@ -390,19 +390,17 @@ impl<S: Storage> Log<S> {
         index
     }
 
-    /// Returns the storage nodes that have a copy of the first of `blocks`, and the distance in bytes between the
+    /// Returns the storage nodes that have a copy of the first of `blocks`, and the distance between the
     /// copies in the log chunk. In a log of an older format, copies count only if they follow one another without a
     /// gap.
-    fn find_block_copies(&self, bytes: &[u8], blocks: &[&ScannedBlock]) -> (CopyHolderSet, usize) {
+    fn find_block_copies(&self, bytes: &[u8], blocks: &[&ScannedBlock]) -> (CopyHolderSet, LaneStride) {
         let first = blocks[0];
         if !first.header.owning_nodes.is_empty() {
-            return (
-                first.header.owning_nodes,
-                if first.has_damaged_copies { 0 } else { first.header.first_copy_offset_and_stride().1 },
-            );
+            let stride = if first.has_damaged_copies { LaneStride::default() } else { first.header.stride() };
+            return (first.header.owning_nodes, stride);
         }
         let mut copies = CopyHolderSet::default();
-        let Some(slot) = self.slot_of_node(first.header.node) else { return (copies, 0) };
+        let Some(slot) = self.slot_of_node(first.header.node) else { return (copies, LaneStride::default()) };
         copies.insert(slot);
         let stride = super::block::block_bytes(first.header.payload_bytes as usize);
         let mut last_slot = slot;
@@ -417,7 +415,7 @@ impl<S: Storage> Log<S> {
             copies.insert(slot);
             last_slot = slot;
         }
-        (copies, stride)
+        (copies, LaneStride::default().with_bytes(stride))
     }
 }
 
@@ -449,17 +447,11 @@ fn index_block_copies(
     bytes: &[u8],
     block: &ScannedBlock,
     copies: CopyHolderSet,
-    stride: usize,
+    stride: LaneStride,
 ) {
     let Some(contents) = block.contents(bytes) else { return };
     let (start, payload_bytes) =
         (records_offset(&block.header, &contents), block.header.payload_bytes as usize);
-    let placed = BlockPlacement {
-        payload_bytes,
-        offset: block.offset,
-        stride,
-        copy_count: copies.len(),
-        ..BlockPlacement::default()
-    };
+    let placed = BlockPlacement { payload_bytes, offset: block.offset, stride, ..BlockPlacement::default() };
     placed.add_to_index(index, copies, contents.get(start..).unwrap_or_default(), start);
 }

@@ -14,7 +14,7 @@ use redoubt_page::{PageId, PgId};
 use redoubt_protocol::{LogPositions, NodeId, SegmentId, SharedBytes};
 
 use super::active::ActiveIndex;
-use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES_PER_LOG, SECTOR_BYTES};
+use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES_PER_LOG};
 use super::block_cache::LogBlockCache;
 use super::entry::{CopyHolderSet, IndexEntry};
 use super::error::LogError;
@@ -291,7 +291,7 @@ impl<S: Storage> Log<S> {
                 generation,
                 offset: chunk_at + block.offset as u64,
                 flushed_position: cursor.flushed_position,
-                copy_layout: ((block.stride / SECTOR_BYTES) as u64) << 32 | u64::from(block.first_sector()),
+                copy_layout: u64::from(block.stride.to_bits()) << 32 | u64::from(block.first_sector()),
                 owning_nodes: group.storing_nodes,
                 node: NodeId::default(),
                 kind: group.kind,
@@ -302,8 +302,9 @@ impl<S: Storage> Log<S> {
             };
             header.encode_common_fields(out);
             layout.put_payload(block, groups, &mut out[HEADER_BYTES..]);
+            let stride = block.stride.bytes();
             for lane in 1..block.copy_count {
-                out.copy_within(..HEADER_BYTES + block.payload_bytes, lane * block.stride);
+                out.copy_within(..HEADER_BYTES + block.payload_bytes, lane * stride);
             }
             let mut slots = group.storing_nodes.slots();
             for lane in 0..block.copy_count {
@@ -312,8 +313,8 @@ impl<S: Storage> Log<S> {
                     (header.node, header.sequence) = (self.config.nodes[slot], cursor.blocks_per_node[slot]);
                     cursor.blocks_per_node[slot] += 1;
                 }
-                header.finalize_node_copy(self.config.cipher.as_ref(), &mut out[lane * block.stride..]);
-                header.offset += block.stride as u64;
+                header.finalize_node_copy(self.config.cipher.as_ref(), &mut out[lane * stride..]);
+                header.offset += stride as u64;
             }
             slots.for_each(|slot| cursor.blocks_per_node[slot] += 1);
         }

@@ -20,7 +20,6 @@ use super::batch_directory::records_offset;
 use super::block::{BlockHeader, BlockKind, MAX_NODES_PER_LOG, SECTOR_BYTES, block_bytes, decrypt};
 use super::bytes::u32_at;
 use super::compression::decompress_payload;
-use super::layout::copy_count;
 use super::position::{LogGeneration, LogId, LogPosition};
 use super::state_block::STATE_HEADER_BYTES;
 
@@ -129,14 +128,15 @@ impl ChunkScan {
             return;
         }
         let mut found = std::mem::take(&mut self.blocks);
-        found.sort_by_key(|block| block.header.first_copy_offset_and_stride());
+        found.sort_by_key(|block| (block.header.first_copy_offset(), block.header.copy_layout));
         for write in found.chunk_by(|a, b| a.header.flushed_position == b.header.flushed_position) {
             // If all copies of a block are lost, the write's last sequence number will be missing.
             let mut sequences = write[0].header.flushed_block_counts;
             for copies in write.chunk_by(|a, b| a.header.copy_layout == b.header.copy_layout) {
                 let header = copies[0].header;
-                let has_damaged_copies = header.first_copy_offset_and_stride().0 >= from
-                    && copies.len() < copy_count(header.kind, header.owning_nodes, nodes.len());
+                let has_damaged_copies = header.first_copy_offset() >= from
+                    && copies.len()
+                        < header.stride().lane_count(header.kind, header.owning_nodes, nodes.len());
                 for slot in header.owning_nodes.slots().filter(|slot| *slot < nodes.len()) {
                     let header = BlockHeader { node: nodes[slot], sequence: sequences[slot], ..header };
                     self.blocks.push(ScannedBlock { header, has_damaged_copies, ..copies[0].clone() });

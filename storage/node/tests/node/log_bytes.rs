@@ -345,7 +345,7 @@ fn a_block_is_corrupt_only_when_all_its_copies_are_damaged() {
     let mut random = XorShiftRng::new(9);
     let header = |at: usize| BlockHeader::decode(&bytes[at..]).expect("a block").0;
     let origins: BTreeSet<u64> =
-        blocks[..blocks.len() - NODES].iter().map(|(at, ..)| header(*at).copy_layout).collect();
+        blocks[..blocks.len() - NODES / 2].iter().map(|(at, ..)| header(*at).copy_layout).collect();
     for origin in origins {
         let copies: Vec<usize> =
             blocks.iter().map(|(at, ..)| *at).filter(|at| header(*at).copy_layout == origin).collect();
@@ -380,6 +380,24 @@ fn small_batches_share_a_block_and_two_device_blocks() {
     (0..NODES).for_each(|slot| {
         assert_eq!([readable_lsns(&log, slot), readable_lsns(&again, slot)], [lsns_upto(8), lsns_upto(8)])
     });
+}
+
+#[test]
+fn a_block_has_a_lane_for_each_zone_only_if_all_nodes_hold_it() {
+    for (holders, lane_count) in [(0b11_1111, 3), (0b11_1110, 5), (0b00_1001, 2)] {
+        let storage = CrashSimStorage::new();
+        let log = create(&storage);
+        let count_blocks =
+            || blocks_in_chunk(&storage.durable_contents(&chunk_file(0)).expect("there")).len();
+        let before = count_blocks();
+        expect_ready(log.append(&[write_group(1, 20, 900, holders)])).expect("appended");
+        assert_eq!(count_blocks() - before, lane_count);
+        for log in [log, reopen(&storage).0] {
+            CopyHolderSet::new(holders)
+                .slots()
+                .for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(20)));
+        }
+    }
 }
 
 #[test]
