@@ -43,7 +43,7 @@ use redoubt_page::put_varint;
 pub use short::put_text;
 use short::{put_signed, put_unsigned};
 
-const TAG_NULL: u8 = 0x00;
+pub(crate) const TAG_NULL: u8 = 0x00;
 const TAG_FALSE: u8 = 0x01;
 const TAG_TRUE: u8 = 0x02;
 const TAG_CHAR: u8 = 0x03;

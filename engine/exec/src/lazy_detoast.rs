@@ -4,7 +4,7 @@
 use crate::exec::Exec;
 use crate::table::deform_into;
 use redoubt_access::value::ValueReader;
-use redoubt_access::{Heap, MaybeToastedTuple, StoredValue};
+use redoubt_access::{Heap, MaybeToastedTuple, StoredValue, Tid, TupleRef};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Attribute, Datum, ToastPointer, TupleDesc};
 use redoubt_plan::Slot;
@@ -75,6 +75,18 @@ impl Exec<'_> {
             self.set(slot, value);
         }
         Ok(())
+    }
+
+    /// Reads the row that an UPDATE replaces into its slots. The columns for which `is_unread` returns true get pointers.
+    pub(crate) fn deform_for_update(
+        &mut self,
+        (heap, desc): (&Arc<Heap>, &TupleDesc),
+        version: (Tid, TupleRef<'_>),
+        row: RowSlots,
+        is_unread: impl Fn(usize) -> bool,
+    ) -> PgResult<()> {
+        self.toast_sources.entry(heap.rel_node().0).or_insert_with(|| heap.clone());
+        heap.deform_for_update(version, desc, is_unread, &mut self.frame[row.column_slot(0).index()..])
     }
 
     fn detoast(&self, pointer: ToastPointer) -> PgResult<Datum> {

@@ -108,7 +108,7 @@ pub trait TableValue: std::any::Any + std::fmt::Debug + Send + Sync {
     fn row_count(&self) -> usize;
 }
 
-/// The location of a TOASTed value.
+/// The location of a value that has not been read: a TOASTed one, or an inline one that an UPDATE leaves unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ToastPointer {
     /// The number that identifies the physical storage of the value's table, like PostgreSQL's relfilenode. It changes
@@ -120,6 +120,8 @@ pub struct ToastPointer {
     pub block: u32,
     /// The slot of the first chunk within that block.
     pub slot: u16,
+    /// For an inline value, its zero-based column. `block` and `slot` then locate its row.
+    pub inline_column: Option<u16>,
 }
 
 /// `tid`: a heap position. The slot counts from 1; (0,0) is invalid but representable.

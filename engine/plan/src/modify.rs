@@ -60,8 +60,8 @@ pub struct ModifyTable {
     /// For each attribute, whether a foreign key could reference it, because it is in a unique index that is neither
     /// partial nor on expressions.
     pub may_be_fk_target_by_column: Vec<bool>,
-    /// For each attribute in an UPDATE, whether it is neither written, nor read by any expression or index. A TOASTed
-    /// value of such an attribute need not be fetched. The list may be empty.
+    /// For each attribute in an UPDATE, whether it is neither written, nor read by any expression, index or foreign key.
+    /// The value of such an attribute need not be fetched or decoded. The list may be empty.
     pub is_column_unread: Vec<bool>,
     /// The ON CONFLICT clause, if there is one.
     pub on_conflict: Option<OnConflictPlan>,

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, ToastPointer, TupleDesc};
 use redoubt_txn::{MvccHeader, Xid};
+use redoubt_version::FIRST_NORMAL_OID;
 
 use crate::compression;
 use crate::heap::overflow::StoredToastPointer;
@@ -120,7 +121,13 @@ impl Heap {
         let (mut values, storage_number) = (row.0.values(), self.rel_node().0);
         let classify = |bytes| match StoredToastPointer::decode(bytes) {
             Some(StoredToastPointer { len, first_chunk: Tid { block, slot } }) => {
-                StoredValue::OutOfLine(ToastPointer { storage_number, stored_bytes: len as u32, block, slot })
+                StoredValue::OutOfLine(ToastPointer {
+                    storage_number,
+                    stored_bytes: len as u32,
+                    block,
+                    slot,
+                    inline_column: None,
+                })
             }
             None => compressed::decode(bytes).map_or(StoredValue::Inline(bytes), StoredValue::Compressed),
         };
@@ -135,11 +142,61 @@ impl Heap {
         match value {
             StoredValue::Inline(bytes) => Ok(bytes.into()),
             StoredValue::Compressed(form) => Ok(compression::decompress_if_needed(form.into())?.into()),
+            StoredValue::OutOfLine(ToastPointer { block, slot, inline_column: Some(column), .. }) => {
+                let (tid, mut row) =
+                    (Tid::new(block, slot), FetchBuf::<MaybeToastedRow>::without_detoasting());
+                if !self.fetch_without_detoasting(tid, &mut row)? {
+                    return Err(PgError::data_corrupted(format!("there is no row at {tid}")));
+                }
+                let mut values = row.tuple().0.values();
+                values.skip_many(column.into())?;
+                Ok(values.next_stored_bytes()?.to_vec().into())
+            }
             StoredValue::OutOfLine(unread) => Ok(compression::decompress_if_needed(
                 self.load_toast_value(self.stored_toast_pointer(unread)?)?.into(),
             )?
             .into()),
         }
+    }
+
+    /// Decodes the row at `tid` into `out`, except the values in the zero-based columns for which `is_unread` returns true.
+    /// Unless they are NULL, those become pointers, which [`Heap::form_updated_tuple`] copies without decoding them. Values of
+    /// user-defined types are always decoded, because they may contain a row that needs converting to its altered type.
+    ///
+    /// # Errors
+    /// `XX001` if the row is corrupt.
+    pub fn deform_for_update(
+        &self,
+        (tid, row): (Tid, TupleRef<'_>),
+        desc: &TupleDesc,
+        is_unread: impl Fn(usize) -> bool,
+        out: &mut [Datum],
+    ) -> PgResult<()> {
+        let (mut values, storage_number, Tid { block, slot }) = (row.values(), self.rel_node().0, tid);
+        for (at, (attr, value)) in desc.attrs.iter().zip(out).enumerate() {
+            if at >= row.natts() {
+                value.set_to_clone(
+                    attr.missing_value.as_ref().filter(|_| !attr.dropped).unwrap_or(&Datum::Null),
+                );
+            } else if attr.dropped {
+                values.skip()?;
+                value.set(Datum::Null);
+            } else if is_unread(at) && attr.type_oid < FIRST_NORMAL_OID && attr.conversion_on_read.is_none() {
+                let (stored, inline_column) = (values.next_stored_bytes()?, Some(at as u16));
+                let pointer = ToastPointer {
+                    storage_number,
+                    stored_bytes: stored.len() as u32,
+                    block,
+                    slot,
+                    inline_column,
+                };
+                value.set(if stored == [value::TAG_NULL] { Datum::Null } else { Datum::Toasted(pointer) });
+            } else {
+                values.read_into(value)?;
+                attr.convert_stored(value)?;
+            }
+        }
+        Ok(())
     }
 
     fn stored_toast_pointer(&self, value: ToastPointer) -> PgResult<StoredToastPointer> {
@@ -171,24 +228,32 @@ impl Heap {
         Ok(found)
     }
 
-    /// Like [`crate::form_tuple`], for a new version of one of this table's rows. For out-of-line values that were
-    /// never detoasted, the new version reuses the existing TOAST pointers.
+    /// Like [`crate::form_tuple`], for the successor of the row version `old`. For values that were never read, the new
+    /// version takes over the stored bytes or the TOAST pointers.
     ///
     /// # Errors
     /// Same as [`crate::form_tuple`].
     pub fn form_updated_tuple<'a>(
         &self,
         desc: &TupleDesc,
+        old: MaybeToastedTuple<'_>,
         values: impl Iterator<Item = &'a Datum>,
         out: &mut Vec<u8>,
     ) -> PgResult<()> {
         begin_tuple(desc.len(), out)?;
-        for (attr, value) in desc.attrs.iter().zip(values) {
-            if let Datum::Toasted(unread) = value {
-                out.extend(self.stored_toast_pointer(*unread)?.encode());
-                set_external_flag(out, true);
-            } else {
-                append_value(attr, value, out)?;
+        let (mut old_values, mut next_old_column) = (old.0.values(), 0);
+        for (at, (attr, value)) in desc.attrs.iter().zip(values).enumerate() {
+            match value {
+                Datum::Toasted(ToastPointer { inline_column: Some(column), .. }) => {
+                    assert_eq!(usize::from(*column), at, "an unread value stays in its column");
+                    old_values.skip_many(at - std::mem::replace(&mut next_old_column, at + 1))?;
+                    out.extend_from_slice(old_values.next_stored_bytes()?);
+                }
+                Datum::Toasted(unread) => {
+                    out.extend(self.stored_toast_pointer(*unread)?.encode());
+                    set_external_flag(out, true);
+                }
+                _ => append_value(attr, value, out)?,
             }
         }
         Ok(())

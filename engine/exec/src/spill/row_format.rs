@@ -46,7 +46,13 @@ impl RowFormat {
     fn write_value(&mut self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         match value {
             Datum::Void => out.push(TAG_VOID),
-            Datum::Toasted(ToastPointer { storage_number, stored_bytes, block, slot }) => {
+            Datum::Toasted(ToastPointer {
+                storage_number,
+                stored_bytes,
+                block,
+                slot,
+                inline_column: None,
+            }) => {
                 out.push(TAG_TOAST_POINTER);
                 out.extend(
                     [storage_number, stored_bytes, block].into_iter().flat_map(|field| field.to_le_bytes()),
@@ -115,6 +121,7 @@ impl RowFormat {
                     stored_bytes,
                     block,
                     slot: u16::from_le_bytes(take_bytes(bytes)?),
+                    inline_column: None,
                 }))
             }
             Some(&TAG_RECORD) => {

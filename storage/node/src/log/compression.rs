@@ -1,7 +1,7 @@
 //! Compression of log records.
 //!
 //! A bulk load's records are repetitive, and every node of a shard stores them. They are compressed once, before they
-//! are checksummed, copied and written six times. Short blocks are not compressed, because a commit is waiting for
+//! are checksummed, copied and written several times. Short blocks are not compressed, because a commit is waiting for
 //! them. Over a network, the writer compresses the blocks once for all nodes. Blocks of compressed page images are left
 //! as they are.
 

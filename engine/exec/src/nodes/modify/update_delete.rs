@@ -22,6 +22,9 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::slot::RowSlots;
 use redoubt_txn::{CommandId, Isolation, LockWait, RowLockMode};
 
+/// Decoding a row of up to this size costs less than keeping track of its unread values.
+const SHORT_ROW_BYTES: usize = 128;
+
 /// What to do with a row that could not be changed.
 enum UpdateFailureAction {
     /// Leave the row unchanged.
@@ -244,8 +247,8 @@ impl ModifyTableState {
         }
     }
 
-    /// Fetches and deforms the version to be changed. TOASTed values of the [`ModifyTable::is_column_unread`] columns
-    /// are not fetched.
+    /// Fetches and deforms the version to be changed. The values of the [`ModifyTable::is_column_unread`] columns are
+    /// neither detoasted nor decoded.
     fn fetch_old_row(
         &self,
         x: &mut Exec<'_>,
@@ -254,15 +257,20 @@ impl ModifyTableState {
         tid: Tid,
     ) -> PgResult<()> {
         let (heap, desc) = (&target.table.table.heap, &target.table.desc);
-        if !heap.fetch_partially_detoasted(
-            tid,
-            |column| node.is_column_unread.get(column) != Some(&true),
-            &mut target.old_tuple_buf,
-        )? {
+        let is_unread = |column| node.is_column_unread.get(column) == Some(&true);
+        if !heap.fetch_partially_detoasted(tid, |column| !is_unread(column), &mut target.old_tuple_buf)? {
             return Err(PgError::data_corrupted(format!("there is no row at {tid}")));
         }
-        node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
-        x.deform_partial((heap, desc), target.old_tuple_buf.tuple(), &target.old_columns, &|_| true)?;
+        let old = node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
+        match target.old_tuple_buf.tuple().as_plain().filter(|row| row.bytes().len() > SHORT_ROW_BYTES) {
+            // The change log needs all values.
+            Some(row) if !node.is_column_unread.is_empty() && !logs_changed_rows(x, node)? => {
+                x.deform_for_update((heap, desc), (tid, row), old, is_unread)?;
+            }
+            _ => {
+                x.deform_partial((heap, desc), target.old_tuple_buf.tuple(), &target.old_columns, &|_| true)?
+            }
+        }
         super::returning::set_returning_old_columns(x, node, Some((tid, target.old_tuple_buf.tuple())));
         Ok(())
     }
@@ -389,7 +397,7 @@ pub(super) fn form_updated_tuple<'a, 't>(
     x.check_policies(node, CheckedRow::Updated)?;
     x.check_row(node, &table.table)?;
     let values = (0..table.desc.len()).map(|at| x.get(node.new_row.column_slot(at)));
-    table.table.heap.form_updated_tuple(&table.desc, values, out)?;
+    table.table.heap.form_updated_tuple(&table.desc, old, values, out)?;
     let new = super::bulk_insert::as_tuple_ref(out)?.into();
     let differs = |columns: &[bool]| -> PgResult<bool> {
         let Some(last) = columns.iter().rposition(|is_marked| *is_marked) else { return Ok(false) };

@@ -124,6 +124,7 @@ fn unread_attributes(node: &ModifyTable, reads: &SlotSet) -> Vec<bool> {
     Vec::from_iter(node.write_info.desc.attrs.iter().enumerate().map(|(at, column)| {
         !(node.is_column_indexed[at]
             || column.generated != 0
+            || node.write_info.foreign_keys.iter().any(|key| key.columns.contains(&(at as i16 + 1)))
             || node.old_row.into_iter().chain([node.new_row]).any(|row| reads.contains(row.column_slot(at)))
             || node
                 .assigned_columns
