@@ -93,14 +93,14 @@ fn lost_records_leave_an_archive_gap_but_cause_no_wrong_results() {
     );
     server.psql("INSERT INTO t VALUES (0)");
     let within = server.psql("SELECT now()");
-    // Six copies of this incompressible data exceed the capacity of the log.
+    // Three copies of this incompressible data exceed the capacity of the log.
     server.psql(
         "CREATE TABLE noise AS SELECT string_agg(sha512((n * 99 + m)::text::bytea), '') AS bytes
                  FROM generate_series(1, 600) n, generate_series(1, 25) m GROUP BY n",
     );
     wait_until("the log goes round", || {
         server.psql("INSERT INTO t SELECT 1, bytes FROM noise");
-        read_metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 26e6
+        read_metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 52e6
     });
     assert_eq!(server.stop(), Some(0));
     let server = start(&home.0, &[]);

@@ -130,13 +130,13 @@ fn a_primary_that_cannot_archive_keeps_its_log_and_reports_lag() {
     server.psql("CREATE TABLE noise (bytes bytea)");
     wait_for_catch_up(&server, &standby);
     fs::remove_file(&link).expect("removed");
-    // Six copies of this incompressible data are more log than the nodes would retain on their own.
+    // Three copies of this incompressible data are more log than the nodes would retain on their own.
     wait_until("the log is long", || {
         server.psql(
             "INSERT INTO noise SELECT string_agg(sha512(random()::text::bytea), '')
              FROM generate_series(1, 600) n, generate_series(1, 25) GROUP BY n",
         );
-        read_metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 12e6
+        read_metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 24e6
     });
     wait_until("the lag shows it", || {
         std::thread::park_timeout(std::time::Duration::from_millis(200));

@@ -59,7 +59,7 @@ fn a_crash_restart_does_not_replay_the_whole_log() {
     let full = std::env::var("REDOUBT_OPENING_MIB").ok();
     let log_mib = full.as_ref().map_or(14 * LOG_CHUNK_MIB, |mib| mib.parse().expect("a number of MiB"));
     let chunks = log_mib / LOG_CHUNK_MIB;
-    // Loading writes about 60 MiB of log per scale unit. TPC-B writes the rest.
+    // Loading writes up to 30 MiB of log per scale unit. TPC-B writes the rest.
     let scale = (log_mib / 128).to_string();
     let dir = scratch_dir("opening").join("data");
     let mut running = start(&dir, log_mib);

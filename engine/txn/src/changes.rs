@@ -91,6 +91,12 @@ impl Txn {
         self.backend().logs_changes.load(Ordering::Relaxed)
     }
 
+    /// Whether a transaction that is assigned its ID now writes its changes to the change log.
+    #[inline]
+    pub fn is_change_log_enabled(&self) -> bool {
+        self.manager().inner.change_log.is_enabled.load(Ordering::Relaxed)
+    }
+
     /// Adds a change to the change log. It takes effect if `xid`, which is this transaction or one of its
     /// subtransactions, commits. Returns the change's LSN, which is that of the last redo record that this thread
     /// appended.

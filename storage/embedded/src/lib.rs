@@ -1,7 +1,7 @@
 //! A whole cluster in one process: the storage nodes (six by default), which share each shard's thread and log, and the
 //! volume on top of them.
 //!
-//! This crate connects the client and node crates, which do not depend on each other. Six copies on one device protect
+//! This crate connects the client and node crates, which do not depend on each other. Several copies on one device protect
 //! against data corruption, but not against loss of the device.
 
 mod clock;

@@ -130,8 +130,17 @@ async fn recover_node<S: Storage>(
     let recent = &scanned[scanned.partition_point(|chunk| chunk.generation < since)..];
     let lacks_recent_blocks = lacks_flushed_blocks(log, recent, since, log_end, index);
     let older_chunks = holes_in_older_chunks(log, scanned, since, log_end, index);
-    has_corruption |= lacks_recent_blocks || older_chunks.contains(&Some(true));
-    let may_lack_blocks = lacks_recent_blocks || older_chunks.iter().any(|has_hole| *has_hole != Some(false));
+    // A retired chunk may be partly overwritten. Formats 2 and 3 have no holders, and leave holes in a torn write.
+    let is_needed = |chunk: &ScannedChunk| {
+        slot.into_iter()
+            .flat_map(|slot| &slot.nodes)
+            .any(|node| node.needed_generations.contains(&chunk.generation))
+            && chunk.scan.blocks.iter().all(|block| !block.header.owning_nodes.is_empty())
+    };
+    has_corruption |= lacks_recent_blocks
+        || older_chunks.iter().any(|(chunk, has_hole)| *has_hole == Some(true) && is_needed(chunk));
+    let may_lack_blocks =
+        lacks_recent_blocks || older_chunks.iter().any(|(_, has_hole)| *has_hole != Some(false));
     for chunk in recent {
         for block in
             chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::StateChanges)
@@ -169,13 +178,13 @@ fn lacks_flushed_blocks<S: Storage>(
 
 /// Returns whether one of the node's blocks is missing, for each chunk before generation `since` that has no index on
 /// disk. That is unknown unless the next chunk, or the slot that has ended this one, tells how many there were.
-fn holes_in_older_chunks<S: Storage>(
+fn holes_in_older_chunks<'a, S: Storage>(
     log: &Log<S>,
-    scanned: &[ScannedChunk],
+    scanned: &'a [ScannedChunk],
     since: LogGeneration,
     log_end: Option<LogEnd>,
     index: usize,
-) -> Vec<Option<bool>> {
+) -> Vec<(&'a ScannedChunk, Option<bool>)> {
     let find = |generation| scanned.iter().find(|chunk| chunk.generation == generation);
     let unindexed = log.chunks().into_iter().filter(|chunk| chunk.generation < since && !chunk.is_sealed());
     let has_hole = |chunk: &ScannedChunk| {
@@ -186,7 +195,7 @@ fn holes_in_older_chunks<S: Storage>(
         let has_hole = chunk.scan.has_corruption(log.nodes()[index], index, count.unwrap_or(0));
         (has_hole || count.is_some()).then_some(has_hole)
     };
-    unindexed.filter_map(|chunk| find(chunk.generation)).map(has_hole).collect()
+    unindexed.filter_map(|chunk| find(chunk.generation)).map(|chunk| (chunk, has_hole(chunk))).collect()
 }
 
 /// Completes a node's state with the segments that have not changed since the checkpoint.

@@ -20,6 +20,11 @@ fn files_with_prefix(storage: &CrashSimStorage, beginning: &str) -> Vec<String> 
     names.into_iter().filter(|name| name.starts_with(beginning)).collect()
 }
 
+/// Whether a copy of a block is the one that this node reads. The two nodes of a zone share a block that all six hold.
+fn is_copy_of(header: &BlockHeader, node: u16) -> bool {
+    header.node.get() == if header.owning_nodes.len() == 6 { node % 3 } else { node }
+}
+
 /// Overwrites every block of the log that belongs to one of these nodes.
 fn damage_log(storage: &CrashSimStorage, nodes: &[u16]) -> usize {
     let mut damaged = 0;
@@ -32,7 +37,7 @@ fn damage_log(storage: &CrashSimStorage, nodes: &[u16]) -> usize {
                 continue;
             };
             let len = block_bytes(payload.len());
-            if nodes.contains(&header.node.get()) {
+            if nodes.iter().any(|node| is_copy_of(&header, *node)) {
                 storage.damage(&file, at as u64, &vec![0x77; len]);
                 damaged += 1;
             }
@@ -103,8 +108,16 @@ fn corrupt_logs_of_two_nodes_are_detected_by_reads_and_repaired() {
     let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 150);
     assert!(damage_log(&storage, &[0, 1]) > 40);
     wait_until_repaired(&cluster, &volume, &model);
-    // The repaired copies of the first two nodes now cover for the next two, and so on.
-    assert!(damage_log(&storage, &[2, 3]) > 40);
+    // A read finds only the first damaged block of a page, so repeat until the reads find none.
+    let mut found_before = 0;
+    while found_before < cluster.counters().damage_found_count {
+        found_before = cluster.counters().damage_found_count;
+        model.check_all(&volume, volume.vdl());
+        wait_until_repaired(&cluster, &volume, &model);
+    }
+    append_random_mtrs(&mut random, &mut model, &volume, 1);
+    // The repaired copies now cover for the third zone.
+    assert!(damage_log(&storage, &[2, 5]) > 40);
     model.check_all(&volume, volume.vdl());
     assert!(volume.status().damaged_reads > 0);
     append_random_mtrs(&mut random, &mut model, &volume, 100);
@@ -141,12 +154,12 @@ fn offline_corruption_of_single_blocks_is_repaired() {
         let acknowledged = volume.vdl();
         storage.kill(seed);
         drop((volume, cluster));
-        // Damage one in thirty sectors of nodes 2 and 5.
+        // Damage one in thirty sectors of nodes 2 and 4.
         for file in files_with_prefix(&storage, "log/") {
             let bytes = storage.durable_contents(&file).expect("there");
             for at in (0..bytes.len()).step_by(SECTOR_BYTES) {
-                let of = BlockHeader::decode(&bytes[at..]).map(|(header, _)| header.node.get());
-                if matches!(of, Ok(2 | 5)) && random.random_below(30) == 0 {
+                let is_theirs = |(header, _)| is_copy_of(&header, 2) || is_copy_of(&header, 4);
+                if BlockHeader::decode(&bytes[at..]).is_ok_and(is_theirs) && random.random_below(30) == 0 {
                     storage.damage(
                         &file,
                         at as u64 + random.random_below(512),

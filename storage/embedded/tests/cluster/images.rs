@@ -359,7 +359,7 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
         assert!(Instant::now() < deadline, "{:?}", cluster.counters());
         std::thread::yield_now();
     }
-    // One pass reads nearly the whole log, since it has the six copies of a block side by side. A pass for each chunk
+    // One pass reads nearly the whole log, since it has the copies of a block side by side. A pass for each chunk
     // would read about twice the log's size.
     let read_bytes = storage.log_bytes.load(Ordering::Relaxed) - before;
     assert!(read_bytes <= used_bytes, "{read_bytes} bytes were read from a log of {used_bytes}");

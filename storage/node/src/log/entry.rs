@@ -61,7 +61,7 @@ impl CopyHolderSet {
 /// The index entry for one record in a log chunk: the page that the record changes, and the location of the record's
 /// copies.
 ///
-/// The nodes' copies of a block follow each other at a fixed stride, so one entry covers all nodes.
+/// The copies of a block follow each other at a fixed stride, so one entry covers all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry {
     /// The page the record changes.

@@ -12,7 +12,7 @@ use super::active::ActiveIndex;
 use super::batch_directory::records_offset;
 use super::block::{BlockHeader, BlockKind, SECTOR_BYTES, declared_block_bytes};
 use super::block_cache::LogBlockCache;
-use super::entry::{CopyHolderSet, LaneStride};
+use super::entry::{CopyHolderSet, IndexEntry, LaneStride};
 use super::error::LogError;
 use super::layout::BlockPlacement;
 use super::position::LogGeneration;
@@ -303,7 +303,8 @@ impl<S: Storage> Log<S> {
     }
 
     /// Scans a full log chunk, starting at the first block that has a record above `lsn`. That is usually one of the
-    /// chunk's last few blocks. Also returns whether a block with such a record is missing.
+    /// chunk's last few blocks. Also returns the entries of those records whose block is missing, or `None` if the index is
+    /// damaged too.
     ///
     /// # Errors
     /// When the device fails.
@@ -311,13 +312,13 @@ impl<S: Storage> Log<S> {
         &self,
         chunk: &Rc<Chunk>,
         lsn: Lsn,
-    ) -> Result<(ScannedChunk, bool), LogError> {
+    ) -> Result<(ScannedChunk, Option<Vec<IndexEntry>>), LogError> {
         let entries = match self.index_entries(chunk).await {
-            Err(LogError::IndexLost(_)) => return Ok((self.rescan(chunk).await?, true)),
+            Err(LogError::IndexLost(_)) => return Ok((self.rescan(chunk).await?, None)),
             entries => entries?,
         };
         let end = chunk.data_end.get();
-        let mut above = entries.iter().filter(|entry| entry.lsn > lsn);
+        let above = entries.iter().filter(|entry| entry.lsn > lsn);
         let from =
             above.clone().map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
         let from = from - from % IO_ALIGNMENT;
@@ -328,15 +329,17 @@ impl<S: Storage> Log<S> {
             ChunkIdentity { log_id: self.config.log_id, generation: chunk.generation, file_offset },
         );
         scan.decrypt(self.config.cipher.as_ref(), &mut bytes);
-        if bad.len() > usize::from(self.has_redundant_copies(&scan)) {
+        // A lone node treats the missing records as corrupt. Nodes that share the log have no peer to get them from.
+        if self.config.nodes.len() > 1 && bad.len() > usize::from(self.has_redundant_copies(&scan)) {
             return Err(possible_lost_write_error(chunk.file_number));
         }
         let is_found =
             |offset| scan.blocks.binary_search_by_key(&offset, |block| from + block.offset).is_ok();
-        let lacks_block =
-            above.any(|entry| !entry.copies.slots().any(|slot| is_found(entry.block_offset(slot))));
+        let is_missing =
+            |entry: &&IndexEntry| !entry.copies.slots().any(|slot| is_found(entry.block_offset(slot)));
+        let missing = above.filter(is_missing).copied().collect();
         scan.substitute_surviving_copies(&self.config.nodes, from);
-        Ok((ScannedChunk { generation: chunk.generation, bytes, scan }, lacks_block))
+        Ok((ScannedChunk { generation: chunk.generation, bytes, scan }, Some(missing)))
     }
 
     /// Whether the log chunk was written with redundant copies of its blocks, so that it survives the loss of any one

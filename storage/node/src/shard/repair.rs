@@ -26,7 +26,7 @@ use crate::pages::error::StoreError;
 use crate::pages::staging::StagedUpdates;
 
 const MAX_DAMAGE_WARNINGS: u64 = 100;
-/// A recovery asks its sources in turn. If it asks for the same corrupt block in this many periodic ticks, it has no other.
+/// A recovery asks its sources in turn. If it asks for the same corrupt block in this many periodic ticks, no other has answered.
 const TICKS_UNTIL_RECOVERY_IS_BLOCKED: usize = 3;
 
 /// The state of finding and repairing damage.
@@ -175,10 +175,12 @@ impl<S: Storage> Shard<S> {
         pg: PgId,
         found: &RecordLocation,
     ) -> Result<(), LogError> {
-        if self.nodes.len() > 1
-            || self.with_single_node_segment(pg, |core| core.persisted_positions().vdl)
-                >= Some(found.entry.lsn)
-        {
+        // A reader that follows the log asks in the same way, but the volume is open then.
+        let is_undecided = |core: &mut SegmentCore| {
+            let control = core.control_state();
+            control.history.epoch() < control.volume_epoch && core.persisted_positions().vdl < found.entry.lsn
+        };
+        if self.nodes.len() > 1 || self.with_single_node_segment(pg, is_undecided) != Some(true) {
             return Ok(());
         }
         let mut refused = self.repairs.refused_fetches.borrow_mut();

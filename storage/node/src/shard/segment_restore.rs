@@ -13,9 +13,10 @@ use super::Node;
 use crate::error::ShardError;
 use crate::log::batch_directory::decode_batches;
 use crate::log::block::BlockKind;
+use crate::log::entry::IndexEntry;
 use crate::log::open::ScannedChunk;
 use crate::log::position::LogGeneration;
-use crate::log::ring::Log;
+use crate::log::ring::{Chunk, Log};
 use crate::saved_state::RecoveredNode;
 
 /// The segments of one node while they are being restored.
@@ -39,7 +40,7 @@ pub(super) async fn restore_segments<S: Storage>(
         .map(|(node, recovered)| segments_at_restore_points(node, recovered))
         .collect();
     let restore_points = restore_points_by_chunk(log, &restoring);
-    let mut chunks_with_holes = Vec::new();
+    let mut missing = MissingRecords::default();
     for chunk in log.chunks() {
         let mut restore = |chunk: &ScannedChunk| {
             for (slot, (node, segments)) in nodes.iter().zip(&mut restoring).enumerate() {
@@ -50,9 +51,12 @@ pub(super) async fn restore_segments<S: Storage>(
             Ok(at) => restore(&scanned[at]),
             Err(at) => {
                 let Some(above) = restore_points.get(&chunk.generation) else { continue };
-                let (part, lacks_block) = log.rescan_above_lsn(&chunk, *above).await?;
+                let (part, missing_entries) = log.rescan_above_lsn(&chunk, *above).await?;
                 restore(&part);
-                chunks_with_holes.extend(lacks_block.then_some(chunk));
+                match missing_entries {
+                    Some(entries) => missing.entries.extend(entries),
+                    None => missing.chunks_without_index.push(chunk),
+                }
                 if part.scan.blocks.iter().any(|block| block.has_damaged_copies) {
                     scanned.insert(at, part);
                 }
@@ -63,12 +67,9 @@ pub(super) async fn restore_segments<S: Storage>(
     for (slot, (node, segments)) in nodes.iter().zip(restoring).enumerate() {
         let store = Rc::clone(&node.store.borrow());
         for (segment, RestoringSegment { mut core, applied_lsn, saved_complete_lsn, is_valid }) in segments {
-            // The saved state does not tell how far the segment had acknowledged records above its restore point.
-            let pg = core.control_state().address.pg;
-            let last_lsns = chunks_with_holes.iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1));
-            let expected_lsn = last_lsns.fold(saved_complete_lsn, Lsn::max);
             // The log does not keep the records of a segment that has left its group.
-            let has_lost_records = core.scl() < expected_lsn && !core.is_removed_from_group();
+            let has_lost_records = (core.scl() < saved_complete_lsn || missing.affects(&core, slot))
+                && !core.is_removed_from_group();
             corrupt_nodes |= u8::from(has_lost_records) << slot;
             let is_valid = is_valid && !has_lost_records;
             core.on_coalesced(applied_lsn.min(core.max_coalescible_lsn()));
@@ -118,6 +119,31 @@ fn restore_points_by_chunk<S: Storage>(
         }
     }
     points
+}
+
+/// The records above the restore points whose blocks are corrupt. The saved state does not tell which of them a segment had
+/// acknowledged.
+#[derive(Default)]
+struct MissingRecords {
+    entries: Vec<IndexEntry>,
+    /// The chunks in which any record may be missing.
+    chunks_without_index: Vec<Rc<Chunk>>,
+}
+
+impl MissingRecords {
+    /// Whether the restored segment of the node in this slot may lack one of them.
+    fn affects(&self, core: &SegmentCore, slot: usize) -> bool {
+        let control = core.control_state();
+        let is_lacking = |entry: &IndexEntry| {
+            entry.copies.contains(slot)
+                && control.page_range().contains(&entry.page.get())
+                && entry.lsn > core.scl()
+                && !control.history.is_truncated(entry.lsn)
+        };
+        let mut ranges =
+            self.chunks_without_index.iter().filter_map(|chunk| chunk.lsn_range(control.address.pg));
+        self.entries.iter().any(is_lacking) || ranges.any(|(_, last)| last > core.scl())
+    }
 }
 
 /// A segment's state machine while its records are being restored from the log.

@@ -7,7 +7,7 @@ use redoubt_io::Storage;
 use crate::nodes::{ShardHarness, all_nodes};
 use crate::poll::expect_ready;
 
-/// An item size at which a log chunk holds about sixty records, each stored in six copies.
+/// An item size at which a log chunk holds about sixty records, each stored in three copies.
 pub const LONG_ITEM_BYTES: usize = 2500;
 
 /// Regression test. A recovery wrote its truncation history to five of six nodes, so the sixth could not accept

@@ -263,8 +263,7 @@ impl ModifyTableState {
         }
         let old = node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
         match target.old_tuple_buf.tuple().as_plain().filter(|row| row.bytes().len() > SHORT_ROW_BYTES) {
-            // The change log needs all values.
-            Some(row) if !node.is_column_unread.is_empty() && !logs_changed_rows(x, node)? => {
+            Some(row) if !node.is_column_unread.is_empty() && !may_log_changed_rows(x, node)? => {
                 x.deform_for_update((heap, desc), (tid, row), old, is_unread)?;
             }
             _ => {
@@ -410,6 +409,12 @@ pub(super) fn form_updated_tuple<'a, 't>(
         indexed_column_changed,
         insert_options: table.table.insert_options(),
     })
+}
+
+/// Like [`logs_changed_rows`], also for a transaction that has not written yet. The change log needs all values of a row.
+fn may_log_changed_rows(x: &Exec<'_>, node: &ModifyTable) -> PgResult<bool> {
+    let txn = x.ctx.storage.txn;
+    Ok(!txn.logs_changes() && txn.is_change_log_enabled() || logs_changed_rows(x, node)?)
 }
 
 /// Whether the values of a changed row cannot affect anything else: no result, no trigger and no index conflict.
