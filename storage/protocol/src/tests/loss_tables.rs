@@ -8,6 +8,7 @@ use redoubt_page::{MembershipEpoch, PgId};
 use super::segment_harness::*;
 use super::writer_tables::status;
 use super::{consecutive_batch, lsn, member, six_members};
+use crate::RejectReason;
 use crate::geometry::{GroupMember, Membership};
 use crate::history::TruncationHistory;
 use crate::ids::SegmentId;
