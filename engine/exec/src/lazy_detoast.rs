@@ -86,6 +86,8 @@ impl Exec<'_> {
         is_unread: impl Fn(usize) -> bool,
     ) -> PgResult<()> {
         self.toast_sources.entry(heap.rel_node().0).or_insert_with(|| heap.clone());
+        // A value of a user-defined type may contain a row that has to be converted to its altered type.
+        let is_unread = |at: usize| is_unread(at) && redoubt_version::is_built_in(desc.attrs[at].type_oid);
         heap.deform_for_update(version, desc, is_unread, &mut self.frame[row.column_slot(0).index()..])
     }
 

@@ -129,7 +129,7 @@ async fn recover_node<S: Storage>(
     add_checkpointed_segments(&mut state, checkpoint, index)?;
     let recent = &scanned[scanned.partition_point(|chunk| chunk.generation < since)..];
     let lacks_recent_blocks = lacks_flushed_blocks(log, recent, since, log_end, index);
-    let older_chunks = holes_in_older_chunks(log, scanned, since, log_end, index);
+    let older_chunks = holes_in_older_chunks(log, scanned, since, log_end, index).await;
     // A retired chunk may be partly overwritten. Formats 2 and 3 have no holders, and leave holes in a torn write.
     let is_needed = |chunk: &ScannedChunk| {
         slot.into_iter()
@@ -178,7 +178,7 @@ fn lacks_flushed_blocks<S: Storage>(
 
 /// Returns whether one of the node's blocks is missing, for each chunk before generation `since` that has no index on
 /// disk. That is unknown unless the next chunk, or the slot that has ended this one, tells how many there were.
-fn holes_in_older_chunks<'a, S: Storage>(
+async fn holes_in_older_chunks<'a, S: Storage>(
     log: &Log<S>,
     scanned: &'a [ScannedChunk],
     since: LogGeneration,
@@ -186,16 +186,21 @@ fn holes_in_older_chunks<'a, S: Storage>(
     index: usize,
 ) -> Vec<(&'a ScannedChunk, Option<bool>)> {
     let find = |generation| scanned.iter().find(|chunk| chunk.generation == generation);
-    let unindexed = log.chunks().into_iter().filter(|chunk| chunk.generation < since && !chunk.is_sealed());
-    let has_hole = |chunk: &ScannedChunk| {
-        let next = find(chunk.generation.next());
-        let by_next = next.and_then(|next| next.scan.previous_chunk_block_counts(&next.bytes));
+    let counts_in = |next: &ScannedChunk| next.scan.previous_chunk_block_counts(&next.bytes);
+    let (chunks, mut holes) = (log.chunks(), Vec::new());
+    let unindexed = chunks.iter().filter(|chunk| chunk.generation < since && !chunk.is_sealed());
+    for chunk in unindexed.filter_map(|chunk| find(chunk.generation)) {
+        let next = chunk.generation.next();
+        let by_next = match (find(next), chunks.iter().find(|other| other.generation == next)) {
+            (None, Some(sealed)) => log.rescan(sealed).await.ok().as_ref().and_then(counts_in),
+            (next, _) => next.and_then(counts_in),
+        };
         let by_slot = log_end.filter(|end| end.generation == chunk.generation).map(|end| end.blocks_per_node);
         let count = by_next.or(by_slot).map(|counts| counts[index]);
         let has_hole = chunk.scan.has_corruption(log.nodes()[index], index, count.unwrap_or(0));
-        (has_hole || count.is_some()).then_some(has_hole)
-    };
-    unindexed.filter_map(|chunk| find(chunk.generation)).map(|chunk| (chunk, has_hole(chunk))).collect()
+        holes.push((chunk, (has_hole || count.is_some()).then_some(has_hole)));
+    }
+    holes
 }
 
 /// Completes a node's state with the segments that have not changed since the checkpoint.

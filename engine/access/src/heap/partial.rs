@@ -8,7 +8,6 @@ use std::borrow::Cow;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, ToastPointer, TupleDesc};
 use redoubt_txn::{MvccHeader, Xid};
-use redoubt_version::FIRST_NORMAL_OID;
 
 use crate::compression;
 use crate::heap::overflow::StoredToastPointer;
@@ -160,8 +159,7 @@ impl Heap {
     }
 
     /// Decodes the row at `tid` into `out`, except the values in the zero-based columns for which `is_unread` returns true.
-    /// Unless they are NULL, those become pointers, which [`Heap::form_updated_tuple`] copies without decoding them. Values of
-    /// user-defined types are always decoded, because they may contain a row that needs converting to its altered type.
+    /// Unless they are NULL, those become pointers, which [`Heap::form_updated_tuple`] copies without decoding them.
     ///
     /// # Errors
     /// `XX001` if the row is corrupt.
@@ -181,7 +179,7 @@ impl Heap {
             } else if attr.dropped {
                 values.skip()?;
                 value.set(Datum::Null);
-            } else if is_unread(at) && attr.type_oid < FIRST_NORMAL_OID && attr.conversion_on_read.is_none() {
+            } else if is_unread(at) && attr.conversion_on_read.is_none() {
                 let (stored, inline_column) = (values.next_stored_bytes()?, Some(at as u16));
                 let pointer = ToastPointer {
                     storage_number,

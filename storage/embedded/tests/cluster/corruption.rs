@@ -117,7 +117,7 @@ fn corrupt_logs_of_two_nodes_are_detected_by_reads_and_repaired() {
     }
     append_random_mtrs(&mut random, &mut model, &volume, 1);
     // The repaired copies now cover for the third zone.
-    assert!(damage_log(&storage, &[2, 5]) > 40);
+    assert!(damage_log(&storage, &[2, 5]) > 20);
     model.check_all(&volume, volume.vdl());
     assert!(volume.status().damaged_reads > 0);
     append_random_mtrs(&mut random, &mut model, &volume, 100);

@@ -7,8 +7,10 @@ use redoubt_io::Storage;
 use crate::nodes::{ShardHarness, all_nodes};
 use crate::poll::expect_ready;
 
-/// An item size at which a log chunk holds about sixty records, each stored in three copies.
+/// An item size at which a log chunk holds about sixty records, each stored in five copies.
 pub const LONG_ITEM_BYTES: usize = 2500;
+/// The like for records that all six nodes hold, in three copies.
+pub const SHARED_ITEM_BYTES: usize = 5500;
 
 /// Regression test. A recovery wrote its truncation history to five of six nodes, so the sixth could not accept
 /// records. The chunk was coalesced only up to the sixth node's position, but recycled as a whole, which lost the later
@@ -30,7 +32,7 @@ fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
     nodes.write_history(&[5]);
     nodes.send_vdl_and_read_floor(&all_nodes());
     for n in 0..200 {
-        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+        nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), true);
     }
     nodes.send_vdl_and_read_floor(&all_nodes());
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
@@ -68,7 +70,7 @@ fn harness_with_missed_commit() -> ShardHarness {
     let mut nodes = ShardHarness::new(12);
     nodes.append_record(7, 100, &all_nodes(), false);
     while nodes.counters().chunks_in_use < 3 {
-        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(nodes.last_lsn.get() % 3, SHARED_ITEM_BYTES, &all_nodes(), false);
     }
     // Node 1's commit fails while the others succeed.
     nodes.storage.inject_fault(&store_file(&nodes, 1), Fault::Flush);
@@ -83,7 +85,7 @@ fn check_after_restart(mut nodes: ShardHarness) -> ShardHarness {
     nodes.seal(3, &all_nodes());
     nodes.write_history(&all_nodes());
     for n in 0..400 {
-        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+        nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), true);
     }
     nodes.send_vdl_and_read_floor(&all_nodes());
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
@@ -132,7 +134,7 @@ fn a_full_log_still_persists_the_vdl_and_read_floor_of_records_that_do_not_fit()
     let mut nodes = ShardHarness::with_small_disk(6);
     nodes.omits_vdl = true;
     while nodes.scl(0) == nodes.last_lsn {
-        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(nodes.last_lsn.get() % 3, SHARED_ITEM_BYTES, &all_nodes(), false);
     }
     nodes.omits_vdl = false;
     for _ in 0..40 {
@@ -151,11 +153,11 @@ fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
     let mut nodes = ShardHarness::with_small_disk(6);
     nodes.omits_vdl = true;
     while nodes.scl(0) == nodes.last_lsn {
-        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(nodes.last_lsn.get() % 3, SHARED_ITEM_BYTES, &all_nodes(), false);
     }
     let durable = nodes.scl(0);
     for _ in 0..40 {
-        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(nodes.last_lsn.get() % 3, SHARED_ITEM_BYTES, &all_nodes(), false);
     }
     nodes.restart(1);
     nodes.seal(3, &all_nodes());
@@ -175,7 +177,7 @@ fn a_gap_longer_than_the_log_is_filled() {
     let on_small_disk = [20, 21, 22, 23, 99, 100].map(|count| (ShardHarness::with_small_disk(6), count));
     for (mut nodes, count_above_gap) in on_small_disk.into_iter().chain([(ShardHarness::new(6), 100)]) {
         (0..400).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[], true));
-        (0..count_above_gap).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+        (0..count_above_gap).for_each(|n| nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), true));
         for _ in 0..1000 {
             nodes.copy_missing_record(nodes.vdl());
             nodes.send_vdl_and_read_floor(&all_nodes());
@@ -190,8 +192,8 @@ fn a_gap_longer_than_the_log_is_filled() {
 #[test]
 fn a_log_chunk_holding_a_partly_written_batch_is_not_recycled() {
     let mut nodes = ShardHarness::with_small_disk(6);
-    nodes.append_record(0, LONG_ITEM_BYTES, &all_nodes(), true);
-    nodes.append_batch(400, LONG_ITEM_BYTES);
+    nodes.append_record(0, SHARED_ITEM_BYTES, &all_nodes(), true);
+    nodes.append_batch(400, SHARED_ITEM_BYTES);
     (0..20).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
     let counters = nodes.counters();
     assert_eq!((counters.chunks_in_use >= 4, counters.chunks_recycled, nodes.scl(0).get()), (true, 0, 1));
@@ -202,10 +204,10 @@ fn a_log_chunk_holding_a_partly_written_batch_is_not_recycled() {
 #[test]
 fn a_restarted_page_transfer_does_not_block_log_recycling() {
     let mut nodes = ShardHarness::new(12);
-    (0..3).for_each(|page| nodes.append_record(page, LONG_ITEM_BYTES, &all_nodes(), true));
+    (0..3).for_each(|page| nodes.append_record(page, SHARED_ITEM_BYTES, &all_nodes(), true));
     let peers = [1, 2];
     peers.iter().for_each(|peer| nodes.begin_transfer(0, *peer));
-    (0..250).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    (0..250).for_each(|n| nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), true));
     for peer in peers {
         assert_eq!(nodes.counters().chunks_recycled, 0, "peer {peer} needs the old point");
         nodes.begin_transfer(0, peer);
@@ -220,19 +222,19 @@ fn a_restarted_page_transfer_does_not_block_log_recycling() {
 fn a_held_log_grows_beyond_its_size_and_shrinks_again() {
     for holder in ["read floor", "VDL", "transfer"] {
         let mut nodes = ShardHarness::new(6);
-        (0..3).for_each(|page| nodes.append_record(page, LONG_ITEM_BYTES, &all_nodes(), true));
+        (0..3).for_each(|page| nodes.append_record(page, SHARED_ITEM_BYTES, &all_nodes(), true));
         nodes.omits_vdl = holder == "VDL";
         if holder == "transfer" {
             nodes.begin_transfer(0, 1);
         }
         for n in 0..900 {
-            nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), holder != "read floor");
+            nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), holder != "read floor");
             assert_eq!(nodes.scl(0), nodes.last_lsn, "{holder}");
         }
         assert!(nodes.counters().chunks_in_use > 12, "{holder}: {:?}", nodes.counters());
         nodes.restart(1);
         nodes.omits_vdl = false;
-        (0..200).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+        (0..200).for_each(|n| nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), true));
         let counters = nodes.counters();
         assert!(counters.chunks_in_use <= 3 && counters.chunks_set_aside == 0, "{holder}: {counters:?}");
         (0..3).for_each(|page| nodes.check_page(0, page));
@@ -271,7 +273,7 @@ fn a_transfer_ends_although_later_records_have_filled_the_disk() {
 #[test]
 fn a_chunk_whose_first_write_is_torn_is_not_treated_as_damage() {
     let mut nodes = ShardHarness::new(64);
-    (0..200).for_each(|n| nodes.append_record(n % 8, LONG_ITEM_BYTES, &all_nodes(), false));
+    (0..200).for_each(|n| nodes.append_record(n % 8, SHARED_ITEM_BYTES, &all_nodes(), false));
     for seed in 0..10 {
         nodes.restart(seed);
         nodes.storage.pause_flushes();

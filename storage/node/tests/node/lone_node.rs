@@ -373,7 +373,7 @@ fn a_node_starts_again_if_a_recovery_keeps_asking_for_a_corrupt_record() {
     for _ in 0..2 {
         // Requests within one tick come from several lagging segments.
         assert_eq!([rejection(&mut node), rejection(&mut node)], [RejectReason::Damaged; 2]);
-        node.gossip(1, |_| None);
+        node.gossip((1000 / CATCH_UP_TICK_MS) as usize, |_| None);
     }
     node.handle.send(SenderId::new(1), fetch.clone());
     let ended = (0..100).map(|_| poll_once(node.running.as_mut())).find(Poll::is_ready);

@@ -7,7 +7,7 @@ use redoubt_node::pages::damage::Structure;
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_page::PageId;
 
-use crate::log_recycling::{LONG_ITEM_BYTES, store_file};
+use crate::log_recycling::{LONG_ITEM_BYTES, SHARED_ITEM_BYTES, store_file};
 use crate::nodes::{ShardHarness, all_nodes};
 
 const SUPERBLOCK_BYTES: usize = 8192;
@@ -17,7 +17,7 @@ fn change_page_and_wrap_log(nodes: &mut ShardHarness, page: u64) {
     nodes.append_record(page, 100, &all_nodes(), true);
     let recycled_before = nodes.counters().chunks_recycled;
     for n in 0..600 {
-        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+        nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), true);
     }
     nodes.send_vdl_and_read_floor(&all_nodes());
     assert!(nodes.counters().chunks_recycled >= recycled_before + 8, "{:?}", nodes.counters());
@@ -97,7 +97,7 @@ fn a_store_is_rebuilt_without_a_page_that_nobody_has_and_keeps_its_old_file() {
     // A record for the lost page does not stop the log.
     nodes.append_record(6, 100, &all_nodes(), true);
     for second in 1..800 {
-        nodes.append_record(second % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+        nodes.append_record(second % 3, SHARED_ITEM_BYTES, &all_nodes(), true);
         nodes.tick(second);
     }
     change_page_and_wrap_log(&mut nodes, 7);
@@ -118,7 +118,7 @@ fn stores_that_are_all_unreadable_for_a_while_lose_nothing() {
     restart_with_new_epoch(&mut nodes, 3);
     assert_eq!(nodes.counters().unreadable_stores, 3);
     for n in 0..600 {
-        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+        nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), true);
     }
     files.iter().zip(&intact).for_each(|(file, bytes)| nodes.storage.damage(file, 0, bytes));
     restart_and_check_page(&mut nodes, 4, 7);
@@ -131,7 +131,7 @@ fn a_rebuilt_store_does_not_fall_back_to_being_empty() {
     change_page_and_wrap_log(&mut nodes, 7);
     // The read floor stays behind these records, so that no coalescing follows the rebuild.
     for n in 0..130 {
-        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), false);
     }
     nodes.storage.kill(0);
     let lost = store_file(&nodes, 1);

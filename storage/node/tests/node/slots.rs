@@ -5,7 +5,7 @@ use redoubt_node::{SLOTS_FILE_NAME, SalvagedShard, SalvagedVolume, ShardError};
 use redoubt_page::Lsn;
 use redoubt_protocol::USE_DISK_RESERVE_REQUEST_ID;
 
-use crate::log_recycling::LONG_ITEM_BYTES;
+use crate::log_recycling::{LONG_ITEM_BYTES, SHARED_ITEM_BYTES};
 use crate::nodes::{ShardHarness, all_nodes};
 use crate::poll::expect_ready;
 
@@ -23,7 +23,7 @@ fn slots_file(nodes: &ShardHarness) -> Vec<u8> {
 fn fill_log(nodes: &mut ShardHarness) {
     nodes.omits_vdl = true;
     while nodes.scl(0) == nodes.last_lsn {
-        nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(nodes.last_lsn.get() % 3, SHARED_ITEM_BYTES, &all_nodes(), false);
     }
     nodes.omits_vdl = false;
 }
@@ -125,7 +125,7 @@ fn positions_for_which_the_log_has_no_space_survive_a_restart() {
     let mut nodes = ShardHarness::with_small_disk(6);
     fill_log(&mut nodes);
     // The read floor holds every chunk.
-    nodes.append_record(0, LONG_ITEM_BYTES, &all_nodes(), false);
+    nodes.append_record(0, SHARED_ITEM_BYTES, &all_nodes(), false);
     nodes.restart(0);
     assert_eq!(nodes.counters().chunks_recycled, 0);
     assert_eq!(nodes.status(0).persisted_vdl, nodes.vdl());
@@ -190,7 +190,7 @@ fn a_lost_slot_is_noticed_and_the_pages_can_be_salvaged() {
         assert_refuses_to_start(&mut nodes, "\"slots\" is missing, damaged or out of date");
     }
     let mut nodes = ShardHarness::new(6);
-    (0..100).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
+    (0..100).for_each(|n| nodes.append_record(n % 3, SHARED_ITEM_BYTES, &all_nodes(), true));
     expect_ready(nodes.storage.remove(SLOTS_FILE_NAME)).expect("removed");
     nodes.storage.kill(0);
     let shard = expect_ready(SalvagedShard::open(nodes.storage.clone().into(), None)).expect("opened");
@@ -222,7 +222,7 @@ fn a_hole_in_a_chunk_without_an_index_is_a_gap_at_every_start() {
     for record_count in [8, 400] {
         let mut nodes = ShardHarness::with_local_nodes(6, 1);
         (0..record_count)
-            .for_each(|page| nodes.append_record(page % 8, LONG_ITEM_BYTES, &all_nodes(), false));
+            .for_each(|page| nodes.append_record(page % 8, SHARED_ITEM_BYTES, &all_nodes(), false));
         nodes.seal(3, &all_nodes());
         assert_eq!(nodes.counters().chunks_in_use > 1, record_count > 8);
         let chunk_bytes = log_files(&nodes)[0].len() as u64;
@@ -241,7 +241,7 @@ fn a_hole_in_a_chunk_without_an_index_is_a_gap_at_every_start() {
 fn a_shard_without_peers_does_not_start_until_a_missing_chunk_is_back() {
     let mut nodes = ShardHarness::new(8);
     while nodes.counters().chunks_in_use < 3 {
-        nodes.append_record(nodes.last_lsn.get() % 8, LONG_ITEM_BYTES, &all_nodes(), false);
+        nodes.append_record(nodes.last_lsn.get() % 8, SHARED_ITEM_BYTES, &all_nodes(), false);
     }
     let files = log_files(&nodes).into_iter().enumerate();
     let used = Vec::from_iter(files.filter(|(_, bytes)| bytes[0] != 0));
@@ -263,11 +263,11 @@ fn retired_chunks_are_not_missed_wherever_a_crash_occurs() {
     for flush_count in 0..20 {
         let mut nodes = ShardHarness::new(6);
         while nodes.counters().chunks_recycled == 0 {
-            nodes.append_record(nodes.last_lsn.get() % 8, LONG_ITEM_BYTES, &all_nodes(), true);
+            nodes.append_record(nodes.last_lsn.get() % 8, SHARED_ITEM_BYTES, &all_nodes(), true);
         }
         let recycled_before = nodes.counters().chunks_recycled;
         nodes.storage.pause_flushes();
-        nodes.append_batch(150, LONG_ITEM_BYTES);
+        nodes.append_batch(150, SHARED_ITEM_BYTES);
         for _ in 0..flush_count {
             nodes.storage.resume_flushes();
             nodes.storage.pause_flushes();
