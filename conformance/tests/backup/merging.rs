@@ -7,6 +7,7 @@ use crate::{
 };
 use redoubt_conformance::Server;
 use std::fs;
+use std::process::Command;
 
 #[test]
 fn merged_log_supports_restores_snapshots_and_a_lagging_standby() {
@@ -32,6 +33,22 @@ fn merged_log_supports_restores_snapshots_and_a_lagging_standby() {
     let standby = start(&there.0, &[]);
     wait_for_catch_up(&server, &standby);
     assert_eq!(standby.psql(rows), "220|t");
+}
+
+#[test]
+fn the_archiver_answers_requests_during_a_merge() {
+    let home = DataDir::new("slow-merge");
+    let server = start(&home.0, &["archive_timeout=1h", "autovacuum=off", "redoubt.archive_scrub_rate=0"]);
+    let commits = |count| "INSERT INTO t VALUES (1); COMMIT; SELECT pg_switch_wal();".repeat(count);
+    server.psql(&format!("SELECT pg_switch_wal(); CREATE TABLE t (n int); {}", commits(20)));
+    let objects = fs::read_dir(archive_folder(&home.0).join("log")).expect("a folder");
+    let pipe = objects.map(|entry| entry.expect("an entry").path()).max().expect("an object");
+    server.psql(&commits(5));
+    // A merge waits in opening this object until the test opens it too.
+    fs::remove_file(&pipe).expect("removed");
+    assert!(Command::new("mkfifo").arg(&pipe).status().expect("it runs").success());
+    server.psql(&format!("SET statement_timeout = '60s'; {}", commits(200)));
+    fs::File::options().write(true).open(&pipe).expect("the merge has opened the other end");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::point_in_time::{PointInTime, Time};
 use crate::replay::records_above_lsn;
-use crate::store::Store;
+use crate::store::{CompressedContent, Store};
 
 /// How many log objects are merged into one. The inputs have the same level (number of earlier merges), and the result
 /// has the next level.
@@ -80,7 +80,7 @@ pub(crate) fn fully_merged_end_lsn(catalog: &ArchiveCatalog) -> Option<Lsn> {
 /// The log object produced by a merge.
 pub(crate) struct MergedLogObject {
     pub(crate) name: ArchiveObjectName,
-    pub(crate) records: Vec<u8>,
+    pub(crate) records: CompressedContent,
     /// The end LSN and time of each log object that went into the merge. They are stored in a separate
     /// [`ObjectKind::MergedObjectTimes`] object.
     pub(crate) source_end_lsns_and_times: Vec<(u64, i64)>,
@@ -116,6 +116,7 @@ pub(crate) fn merge(store: &Store, run: &[ArchiveObjectName], level: u64) -> Res
             break;
         }
     }
+    let records = store.compress(ObjectKind::Log, &records)?;
     Ok(MergedLogObject { name, records, source_end_lsns_and_times: source_end_points })
 }
 

@@ -18,7 +18,7 @@ use crate::merge::MergedLogObject;
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::owner::{OwnerObject, StoredSwitchReason};
 use crate::restore::CommitTimeFn;
-use crate::store::{Store, VOLUME_PREFIX};
+use crate::store::{CompressedContent, Store, VOLUME_PREFIX};
 
 pub(crate) const CLAIM_METADATA_KEY: &str = "archive";
 /// How many archived log objects are searched for a commit that also exists in the volume. Such a commit proves that
@@ -138,8 +138,12 @@ impl OwnedFolder {
 
     /// Adds an object to the folder. After success, every later owner of the folder will find the object.
     pub(crate) fn put(&mut self, name: ArchiveObjectName, content: &[u8]) -> Result<()> {
+        self.put_compressed(name, self.store.compress(name.kind, content)?)
+    }
+
+    fn put_compressed(&mut self, name: ArchiveObjectName, content: CompressedContent) -> Result<()> {
         self.invalidate_listing(&[name])?;
-        let bytes = self.store.put(&name, content)?;
+        let bytes = self.store.put_compressed(&name, content)?;
         if self.confirm_ownership()?.record.folder_switch_reason == Some(FolderSwitchReason::ClusterMoved) {
             self.update_owner(|_| ())?;
         }
@@ -150,13 +154,13 @@ impl OwnedFolder {
 
     /// Adds a merged log object. The objects that it replaces are only deleted later, so that a concurrent listing of
     /// the archive shows no hole in the log.
-    pub(crate) fn put_merged(&mut self, merged: &MergedLogObject) -> Result<()> {
+    pub(crate) fn put_merged(&mut self, merged: MergedLogObject) -> Result<()> {
         let (newest, times) = (self.last_written_object, merged.name.times_object_name());
         // An interrupted merge may have left this object behind.
         self.garbage_objects.retain(|name| *name != times);
         let put = self
             .put_json(times, &merged.source_end_lsns_and_times)
-            .and_then(|()| self.put(merged.name, &merged.records));
+            .and_then(|()| self.put_compressed(merged.name, merged.records));
         self.last_written_object = newest;
         self.garbage_objects.extend(self.catalog.remove_superseded_log_objects());
         put

@@ -34,6 +34,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 
+pub(crate) use self::compression::CompressedContent;
 use crate::base_backup::BaseBackupContents;
 use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
@@ -316,8 +317,7 @@ impl Store {
 
     /// Writes an object, and returns its stored size.
     pub(crate) fn put(&self, name: &ArchiveObjectName, content: &[u8]) -> Result<u64> {
-        let object_bytes = self.put_without_flushing_folder(name, content)?;
-        self.flush_folder(name.kind).map(|()| object_bytes)
+        self.put_compressed(name, self.compress(name.kind, content)?)
     }
 
     /// Like [`Self::put`], for one of many objects. A crash may lose it until [`Self::flush_folder`] has returned.
@@ -326,8 +326,25 @@ impl Store {
         name: &ArchiveObjectName,
         content: &[u8],
     ) -> Result<u64> {
-        let packed =
-            compression::compress(name.kind, content).map_err(|error| self.location.store_error(error))?;
+        self.write_compressed(name, self.compress(name.kind, content)?)
+    }
+
+    pub(crate) fn compress(&self, kind: ObjectKind, content: &[u8]) -> Result<CompressedContent> {
+        compression::compress(kind, content)
+            .map(CompressedContent)
+            .map_err(|error| self.location.store_error(error))
+    }
+
+    pub(crate) fn put_compressed(&self, name: &ArchiveObjectName, content: CompressedContent) -> Result<u64> {
+        let object_bytes = self.write_compressed(name, content)?;
+        self.flush_folder(name.kind).map(|()| object_bytes)
+    }
+
+    fn write_compressed(
+        &self,
+        name: &ArchiveObjectName,
+        CompressedContent(packed): CompressedContent,
+    ) -> Result<u64> {
         let path = name.to_string();
         let (magic, stored) = match redoubt_crypto::is_encryption_enabled() {
             true => (ENCRYPTED_MAGIC, self.keys()?.encrypt(path.as_bytes(), &packed)),

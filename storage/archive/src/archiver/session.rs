@@ -3,10 +3,10 @@
 
 mod branch;
 mod expiry;
+mod merging;
 mod requests;
 mod scrub;
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use redoubt_client::{MAX_RECORD_RANGE_BYTES, RecordRange};
@@ -18,7 +18,6 @@ use super::{HEARTBEAT_INTERVAL, POLL_INTERVAL, PendingRequest, StopReason, Worke
 use crate::ArchivedConfigFiles;
 use crate::base_backup::{PAGES_PER_BACKUP_PART, RunningBackup};
 use crate::error::{ArchiveError, Result};
-use crate::merge;
 use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::origin::head::{self, PageSortedLogUpdater};
 use crate::owner::Heartbeat;
@@ -35,8 +34,6 @@ const MAINTENANCE_RUNS_PER_SIZE_LIMIT: u32 = 32;
 /// How many objects of a full base backup are read back, to check them, before an incremental backup uses it as its
 /// parent.
 const PARENT_BACKUP_OBJECTS_TO_VERIFY: usize = 64;
-/// How many log objects are archived between two checks for objects to merge.
-const OBJECTS_PER_MERGE_CHECK: u64 = 16;
 /// The maximum number of record batches in one log object. Each object costs several round trips, so objects grow while
 /// there is a backlog.
 const MAX_BATCHES_PER_OBJECT: usize = 4;
@@ -60,9 +57,7 @@ pub(super) struct ArchiveSession<'a> {
     /// running, some of them may still use another key.
     master_key_id: Option<KeyId>,
     page_sorted_log_updater: PageSortedLogUpdater,
-    /// The total number of archived objects at which the archiver next looks for log objects to merge.
-    object_count_at_next_merge_check: u64,
-    unmergeable_objects: BTreeSet<ArchiveObjectName>,
+    merges: merging::MergeState,
     /// How many record batches the next log object may contain.
     max_batches_per_log_object: usize,
     /// Whether the catalog includes orphans: page image objects that no base backup's manifest refers to.
@@ -116,8 +111,7 @@ impl<'a> ArchiveSession<'a> {
             archived_end,
             restore_window_start: window_start,
             backup: None,
-            object_count_at_next_merge_check: 0,
-            unmergeable_objects: BTreeSet::new(),
+            merges: merging::MergeState::default(),
             max_batches_per_log_object: 1,
             catalog_includes_orphans: false,
             archived_config_files,
@@ -328,32 +322,6 @@ impl<'a> ArchiveSession<'a> {
         );
         self.worker.status.lock().gap_count += 1;
         (self.archived_end.lsn, self.restore_window_start, self.backup) = (vdl, None, None);
-        Ok(())
-    }
-
-    /// Merges small log objects if a merge is due. Performs at most one merge, so that new records are not delayed for
-    /// long.
-    fn merge_log(&mut self) -> Result<()> {
-        let count = self.worker.status.lock().archived_count;
-        if count < self.object_count_at_next_merge_check {
-            return Ok(());
-        }
-        let Some((run, level)) =
-            merge::next_objects_to_merge(&self.folder.catalog, &self.unmergeable_objects)
-        else {
-            self.object_count_at_next_merge_check = count + OBJECTS_PER_MERGE_CHECK;
-            return Ok(());
-        };
-        match merge::merge(&self.folder.store, &run, level).and_then(|merged| self.folder.put_merged(&merged))
-        {
-            Ok(()) => {}
-            Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
-            Err(error) => {
-                tracing::warn!(%error, "some objects of the log are not merged");
-                self.unmergeable_objects.extend(run);
-                self.object_count_at_next_merge_check = count + OBJECTS_PER_MERGE_CHECK;
-            }
-        }
         Ok(())
     }
 

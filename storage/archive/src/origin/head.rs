@@ -248,7 +248,7 @@ fn is_running(thread: &Option<JoinHandle<()>>) -> bool {
 
 /// Lowers this thread's priority below that of sessions and the archiver. To avoid priority inversion, this thread and
 /// those that it starts must not take locks that sessions or the archiver use.
-fn lower_thread_priority() {
+pub(crate) fn lower_thread_priority() {
     // On Linux, niceness is per thread. If the call fails, the work just runs at normal priority.
     let _ = rustix::process::nice(NICE_INCREMENT);
 }

@@ -9,6 +9,9 @@ use crate::name::ObjectKind;
 
 const MAX_CONTENT_BYTES: u64 = 64 << 20;
 
+/// An object's content as a zstd frame.
+pub(crate) struct CompressedContent(pub(super) Vec<u8>);
+
 /// Returns the frame for an object's content. The records of a load, whose pages are compressed already, are only wrapped.
 pub(super) fn compress(kind: ObjectKind, content: &[u8]) -> io::Result<Vec<u8>> {
     if matches!(kind, ObjectKind::Log | ObjectKind::Changes) && are_mostly_compressed_images(content) {
