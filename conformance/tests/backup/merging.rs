@@ -6,6 +6,7 @@ use crate::{
     verify_archive, wait_until,
 };
 use redoubt_conformance::Server;
+use rustix::fs::{Mode, OFlags};
 use std::fs;
 use std::process::Command;
 
@@ -48,7 +49,9 @@ fn the_archiver_answers_requests_during_a_merge() {
     fs::remove_file(&pipe).expect("removed");
     assert!(Command::new("mkfifo").arg(&pipe).status().expect("it runs").success());
     server.psql(&format!("SET statement_timeout = '60s'; {}", commits(200)));
-    fs::File::options().write(true).open(&pipe).expect("the merge has opened the other end");
+    wait_until("the merge has opened the other end", || {
+        rustix::fs::open(&pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()).is_ok()
+    });
 }
 
 #[test]

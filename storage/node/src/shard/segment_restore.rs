@@ -142,7 +142,8 @@ impl MissingRecords {
         };
         let mut ranges =
             self.chunks_without_index.iter().filter_map(|chunk| chunk.lsn_range(control.address.pg));
-        self.entries.iter().any(is_lacking) || ranges.any(|(_, last)| last > core.scl())
+        self.entries.iter().any(is_lacking)
+            || ranges.any(|(_, last)| control.history.clamp_to_untruncated(last) > core.scl())
     }
 }
 

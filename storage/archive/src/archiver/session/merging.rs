@@ -49,7 +49,7 @@ impl ArchiveSession<'_> {
         let (location, inputs) = (self.folder.store.location.clone(), run.clone());
         let work = move || {
             lower_thread_priority();
-            merge::merge(&Store::open(location)?, &inputs, level)
+            merge::merge(&Store::open(location)?.without_page_cache(), &inputs, level)
         };
         let thread = thread::Builder::new().name("redoubt-merge".into()).spawn(work).ok()?;
         Some(RunningMerge { run, thread })
