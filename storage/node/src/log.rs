@@ -10,7 +10,7 @@ pub mod compression;
 pub mod entry;
 pub mod error;
 mod growth;
-mod layout;
+pub(crate) mod layout;
 pub mod lookup;
 pub mod open;
 pub mod page_hash;

@@ -72,7 +72,7 @@ fn files_stop_growing_and_pages_stay_correct() {
 
 #[test]
 fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
-    const RECORD_COUNT: u64 = 2500;
+    const RECORD_COUNT: u64 = 5000;
     const TEXT_BYTES: u64 = 200;
     let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(4));
     let (volume, cluster) =

@@ -19,7 +19,7 @@ use super::ring::{LogConfig, MAX_BLOCK_PAYLOAD_BYTES, WriteGroup};
 /// size of the block's batch directory.
 const BATCH_OVERHEAD_BYTES: usize = 64;
 
-const ZONE_COUNT: usize = 3;
+pub(crate) const ZONE_COUNT: usize = 3;
 
 /// The distance between the lanes of a block, and whether each lane serves the two nodes of a zone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -16,6 +16,7 @@ use super::page_updates::PageImageLsnTarget;
 use crate::error::ShardError;
 use crate::log::block::SECTOR_BYTES;
 use crate::log::entry::IndexEntry;
+use crate::log::layout::ZONE_COUNT;
 use crate::log::lookup::RecordLocation;
 use crate::log::page_hash::PageIdBuildHasher;
 use crate::log::ring::Chunk;
@@ -126,7 +127,7 @@ impl<S: Storage> Shard<S> {
         ahead: &[Rc<Chunk>],
         priority: PageImageWritePriority,
     ) -> Result<(), ShardError> {
-        let chunk_bytes = self.identity.borrow().log_chunk_bytes / self.nodes.len();
+        let chunk_bytes = self.identity.borrow().log_chunk_bytes / self.nodes.len().min(ZONE_COUNT);
         let (mut read_bytes, mut blocks) = (0, HashSet::<_, PageIdBuildHasher>::default());
         let exceeds_chunk = |place: &RecordLocation| {
             if blocks.insert(block_sort_key(place, slot)) {
