@@ -78,7 +78,8 @@ fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
     let (volume, cluster) =
         EmbeddedCluster::create_on_storage(storage.clone(), small_options()).expect("a new cluster");
     // The read floor stays at the beginning, so nothing is coalesced yet. Flushes are held so that the blocks are full.
-    let mut last = model.append_text(&volume, &[PageId::new(0)], b"first");
+    // The first record is too long for the tail cache. A cached one would exempt its page and the next from prefetching.
+    let mut last = model.append_text(&volume, &[PageId::new(0)], &[b'x'; 600]);
     storage.pause_flushes();
     for _ in 0..RECORD_COUNT {
         let text: Vec<u8> = (0..TEXT_BYTES).map(|_| random.random_below(256) as u8).collect();
