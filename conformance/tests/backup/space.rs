@@ -92,7 +92,7 @@ fn the_copy_of_an_online_rewrite_is_freed_after_a_cancel_or_a_crash() {
     let home = DataDir::new("abandoned-copy");
     let mut server = start(&home.0, &SETTINGS);
     server.psql(&format!(
-        "{CREATE_BIG_TABLE_SQL}; INSERT INTO big SELECT big.* FROM big, generate_series(1, 7)"
+        "{CREATE_BIG_TABLE_SQL}; INSERT INTO big SELECT big.* FROM big, generate_series(1, 15)"
     ));
     let sum = server.psql(CHECKSUM_QUERY);
     for crashes in [false, true] {
